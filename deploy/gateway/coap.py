@@ -31,8 +31,14 @@ CALL_SECONDS = 300  # The longest response timeout of a direct method, for hubs 
 PSK_BYTES_MAX = 16  # A limit of DTLSSocket.
 RESOURCES = ("telemetry", "twin", "reported", "desired", "message", "method")
 FORMATS = {0: "text/plain", 50: "application/json", 60: "application/cbor"}
-CODES = {400: error.BadRequest, 401: error.Unauthorized, 409: error.Conflict, 412: error.PreconditionFailed,
-         413: error.RequestEntityTooLarge, 429: error.TooManyRequests}
+CODES = {
+    400: error.BadRequest,
+    401: error.Unauthorized,
+    409: error.Conflict,
+    412: error.PreconditionFailed,
+    413: error.RequestEntityTooLarge,
+    429: error.TooManyRequests,
+}
 
 
 class Devices(ObservableResource, PathCapable):
@@ -167,11 +173,17 @@ class Devices(ObservableResource, PathCapable):
             return content(b"", None)
         if request.opt.accept != 50:
             return content(message.body, None, number)
-        return content(json.dumps({
-            "properties": {it.name: it.value for it in message.properties},
-            "system": {field.name: value for field, value in message.system.ListFields()},
-            "body": b64encode(message.body).decode(),
-        }).encode(), 50, number)
+        return content(
+            json.dumps(
+                {
+                    "properties": {it.name: it.value for it in message.properties},
+                    "system": {field.name: value for field, value in message.system.ListFields()},
+                    "body": b64encode(message.body).decode(),
+                }
+            ).encode(),
+            50,
+            number,
+        )
 
     async def delete_message(self, name, device, query, request):
         """Completes the message, or rejects or abandons it with `?reject` or `?abandon`."""
@@ -356,12 +368,21 @@ def state(request, payload):
 async def main():
     parser = argparse.ArgumentParser(description=__doc__.partition("\n\n")[0])
     parser.add_argument("hub", help="address of the hub's gateway listener, HOST:PORT")
-    parser.add_argument("--bind", metavar="ADDRESS", help="address for CoAP without DTLS [default: all, unless DTLS is used]")
-    parser.add_argument("--port", type=int, default=5683, help="UDP port; DTLS uses the next one [default: %(default)s]")
+    parser.add_argument(
+        "--bind", metavar="ADDRESS", help="address for CoAP without DTLS [default: all, unless DTLS is used]"
+    )
+    parser.add_argument(
+        "--port", type=int, default=5683, help="UDP port; DTLS uses the next one [default: %(default)s]"
+    )
     parser.add_argument("--dtls-bind", metavar="ADDRESS", help="address for DTLS; it must be one of this machine")
     parser.add_argument("--dtls-keys", metavar="FILE", help="JSON file with the devices that use DTLS: {id: key}")
-    parser.add_argument("--idle", metavar="SECONDS", type=float, default=600,
-                        help="time after which a device without requests and observations is disconnected [default: 600]")
+    parser.add_argument(
+        "--idle",
+        metavar="SECONDS",
+        type=float,
+        default=600,
+        help="time after which a device without requests and observations is disconnected [default: 600]",
+    )
     parser.add_argument("--metrics", metavar="ADDRESS:PORT", help="listen for Prometheus [default: off]")
     options = parser.parse_args()
     if bool(options.dtls_bind) != bool(options.dtls_keys):
@@ -373,8 +394,10 @@ async def main():
         for name, key in keys.items():
             if len(b64decode(key)) > PSK_BYTES_MAX:
                 parser.error(f"the key of {name} is too long for DTLS: it must have {PSK_BYTES_MAX} bytes")
-        psk = {name: {"dtls": {"psk": {"hex": b64decode(key).hex()}, "client-identity": {"ascii": name}}}
-               for name, key in keys.items()}
+        psk = {
+            name: {"dtls": {"psk": {"hex": b64decode(key).hex()}, "client-identity": {"ascii": name}}}
+            for name, key in keys.items()
+        }
         credentials.load_from_dict(psk)
     # Longer datagrams than the buffer of aiocoap would lose their end without an error.
     RecvmsgSelectorDatagramTransport.max_size = DATAGRAM_BYTES_MAX

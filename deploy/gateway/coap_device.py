@@ -10,8 +10,15 @@ from urllib.parse import parse_qsl, urlencode
 import aiocoap
 from aiocoap import DELETE, GET, PATCH, POST, Message
 
-NAMES = {"message_id": "$.mid", "correlation_id": "$.cid", "user_id": "$.uid", "content_type": "$.ct",
-         "content_encoding": "$.ce", "creation_time": "$.ctime", "expiry_time": "$.exp"}
+NAMES = {
+    "message_id": "$.mid",
+    "correlation_id": "$.cid",
+    "user_id": "$.uid",
+    "content_type": "$.ct",
+    "content_encoding": "$.ce",
+    "creation_time": "$.ctime",
+    "expiry_time": "$.exp",
+}
 
 
 class Device:
@@ -39,7 +46,6 @@ class Device:
         message = Message(code=GET, uri=f"{self.server}/", observe=0, accept=50)
         message.opt.uri_path, message.opt.uri_query = (self.name, resource), [f"key={self.key}"]
         request = self.context.request(message)
-        shown = None
         self.show(resource, await request.response)
         async for response in request.observation:
             self.show(resource, response)

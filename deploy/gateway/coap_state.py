@@ -43,8 +43,12 @@ class Device:
         message = self.waiting or self.observers["message"] or self.read["message"] in self.open["message"]
         if not message:
             self.open["message"].clear()
-        before, self.subscribed = self.subscribed, proto.Subscribe(
-            messages=1 if message else 0, methods=self.has_methods, desired=bool(self.observers["desired"]))
+        before, self.subscribed = (
+            self.subscribed,
+            proto.Subscribe(
+                messages=1 if message else 0, methods=self.has_methods, desired=bool(self.observers["desired"])
+            ),
+        )
         return self.subscribed if self.subscribed != before else None
 
     def notify(self, resource, error_code=None):

@@ -21,8 +21,15 @@ BATCH_BYTES = 128 * 1024  # The hub accepts 512 KiB, and one message can have 25
 NOT_ATTACHED, ALREADY_ATTACHED = 404103, 409000  # Codes of `Refused`.
 
 
-SYSTEM = {"$.mid": "message_id", "$.cid": "correlation_id", "$.uid": "user_id", "$.ct": "content_type",
-          "$.ce": "content_encoding", "$.ctime": "creation_time", "$.exp": "expiry_time"}
+SYSTEM = {
+    "$.mid": "message_id",
+    "$.cid": "correlation_id",
+    "$.uid": "user_id",
+    "$.ct": "content_type",
+    "$.ce": "content_encoding",
+    "$.ctime": "creation_time",
+    "$.exp": "expiry_time",
+}
 
 
 def telemetry(properties, body):

@@ -11,10 +11,16 @@ from gateway import SYSTEM, Hub, Refused, proto, telemetry
 
 LINE_BYTES_MAX = 512 * 1024
 LOGIN_SECONDS = 30  # A client that has not attached a device after this time is disconnected.
-STRANGERS_MAX = 100  # Clients without a device at a time: each can use the memory of two long lines. The oldest gives way.
+STRANGERS_MAX = (
+    100  # Clients without a device at a time: each can use the memory of two long lines. The oldest gives way.
+)
 # The devices behind lost connections are detached after 30 seconds.
-KEEPALIVE = [(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1), (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 15),
-             (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 5), (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 30_000)]
+KEEPALIVE = [
+    (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 15),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 5),
+    (socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 30_000),
+]
 connections = {}  # The connection of each device, and whether the device has a key.
 strangers = {}  # The connections that have not attached a device, in the order of their arrival.
 

@@ -35,9 +35,14 @@ class Cluster:
     def __init__(self, options, folder):
         self.options, self.folder = options, folder
         self.image = options.from_image or options.image
-        self.values = ["--set", f"persistence.size={options.size},partitions=8",
-                       "--set", "resources.requests.cpu=100m,resources.requests.memory=256Mi",
-                       "--set", "shutdown.delaySeconds=2"]
+        self.values = [
+            "--set",
+            f"persistence.size={options.size},partitions=8",
+            "--set",
+            "resources.requests.cpu=100m,resources.requests.memory=256Mi",
+            "--set",
+            "shutdown.delaySeconds=2",
+        ]
 
     def run(self, *command, seconds=600, check=True):
         result = subprocess.run([str(part) for part in command], capture_output=True, text=True, timeout=seconds)
@@ -63,8 +68,15 @@ class Cluster:
         return [*self.values, "--set", f"image.repository={repository},image.tag={tag}"]
 
     def upgrade(self, *arguments, wait=True):
-        self.helm("upgrade", "--install", "hub", CHART, *self.all_values(), *arguments,
-                  *(["--wait", "--timeout", "10m"] if wait else []))
+        self.helm(
+            "upgrade",
+            "--install",
+            "hub",
+            CHART,
+            *self.all_values(),
+            *arguments,
+            *(["--wait", "--timeout", "10m"] if wait else []),
+        )
 
     def uninstall(self, **options):
         """Waits for the pods, too. Otherwise Kubernetes may not start all nodes of a hub that is installed again immediately."""
@@ -121,10 +133,33 @@ class Cluster:
         if not files["ca.crt"].exists():
             self.run("openssl", "req", "-x509", *key, "-keyout", files["ca.key"], "-out", files["ca.crt"], "-days", "9")
         self.run("openssl", "req", *key, "-keyout", files["tls.key"], "-out", files["tls.csr"], "-addext", subject)
-        self.run("openssl", "x509", "-req", "-in", files["tls.csr"], "-out", files["tls.crt"], "-days", days,
-                 "-CA", files["ca.crt"], "-CAkey", files["ca.key"], "-copy_extensions", "copy")
-        secret = self.kubectl("create", "secret", "generic", "test-tls", "--dry-run=client", "-o", "yaml",
-                              *(f"--from-file={files[name]}" for name in ("ca.crt", "tls.crt", "tls.key")))
+        self.run(
+            "openssl",
+            "x509",
+            "-req",
+            "-in",
+            files["tls.csr"],
+            "-out",
+            files["tls.crt"],
+            "-days",
+            days,
+            "-CA",
+            files["ca.crt"],
+            "-CAkey",
+            files["ca.key"],
+            "-copy_extensions",
+            "copy",
+        )
+        secret = self.kubectl(
+            "create",
+            "secret",
+            "generic",
+            "test-tls",
+            "--dry-run=client",
+            "-o",
+            "yaml",
+            *(f"--from-file={files[name]}" for name in ("ca.crt", "tls.crt", "tls.key")),
+        )
         (self.folder / "secret.yaml").write_text(secret)
         self.kubectl("apply", "-f", self.folder / "secret.yaml")
         end = self.run("openssl", "x509", "-noout", "-enddate", "-in", files["tls.crt"])
@@ -146,9 +181,11 @@ def check_names():
     try:
         socket.getaddrinfo(name, 443)
     except socket.gaierror as error:
-        sys.exit(f"{name} not found: {error.strerror}. The devices of this test run on this machine and connect to services of "
-                 "the cluster. Run the test in a pod. Or add the DNS server of the cluster (service kube-dns) and the search "
-                 "domain cluster.local to /etc/resolv.conf, and a route to the addresses of services.")
+        sys.exit(
+            f"{name} not found: {error.strerror}. The devices of this test run on this machine and connect to services of "
+            "the cluster. Run the test in a pod. Or add the DNS server of the cluster (service kube-dns) and the search "
+            "domain cluster.local to /etc/resolv.conf, and a route to the addresses of services."
+        )
 
 
 def container(pod):
@@ -199,7 +236,9 @@ def stuck_upgrade(cluster):
         raise AssertionError("helm test succeeds although a node is down")
     cluster.helm("rollback", "hub")
     generation = cluster.kubectl("get", "statefulset", "hub", "-o", "jsonpath={.metadata.generation}")
-    cluster.kubectl("wait", "statefulset/hub", f"--for=jsonpath={{.status.observedGeneration}}={generation}", "--timeout=60s")
+    cluster.kubectl(
+        "wait", "statefulset/hub", f"--for=jsonpath={{.status.observedGeneration}}={generation}", "--timeout=60s"
+    )
     # Kubernetes does not replace the pod by itself.
     cluster.kubectl("delete", "pod", "hub-3", "--ignore-not-found")
     check_restarted(cluster, before, {"hub-3"})
@@ -207,6 +246,7 @@ def stuck_upgrade(cluster):
 
 def upgrade_twice(cluster):
     """Upgrades again while a node restarts, which lets versions before Kubernetes 1.37 stop a second one."""
+
     def change():
         cluster.upgrade("--set", "replicas=3", "--set-string", f"podAnnotations.changed={time.time()}", wait=False)
 
@@ -320,23 +360,35 @@ def reinstall(cluster):
     cluster.upgrade("--set", "replicas=3")
 
 
-STEPS_WITHOUT_LOAD = {"uninstall and install again": reinstall, "disaster: two lost volumes": disasters.recover,
-                      "disaster: restore a backup": disasters.restore}
+STEPS_WITHOUT_LOAD = {
+    "uninstall and install again": reinstall,
+    "disaster: two lost volumes": disasters.recover,
+    "disaster: restore a backup": disasters.restore,
+}
 
 
 def chosen_steps(options):
     """Returns the steps, each with the longest interruption of a device that is acceptable, in seconds."""
-    steps = [("grow to three nodes", grow, 30), ("rolling upgrade", roll, 60), ("stuck upgrade", stuck_upgrade, 60),
-             ("upgrade twice", upgrade_twice, 10), ("scale down", scale_down, 10),
-             ("own certificate", own_certificate, 60), ("drain the host of the system leader", drain, 60),
-             ("lose a volume", lose_volume, 60), ("kill all nodes at once", kill_all, 60)]
+    steps = [
+        ("grow to three nodes", grow, 30),
+        ("rolling upgrade", roll, 60),
+        ("stuck upgrade", stuck_upgrade, 60),
+        ("upgrade twice", upgrade_twice, 10),
+        ("scale down", scale_down, 10),
+        ("own certificate", own_certificate, 60),
+        ("drain the host of the system leader", drain, 60),
+        ("lose a volume", lose_volume, 60),
+        ("kill all nodes at once", kill_all, 60),
+    ]
     if options.node_off:
         steps.append(("cut the power of the system leader", cut_power, 60))
     if options.cut:
         seconds = options.cut_seconds
-        steps += [("cut the system leader off for 1 s", cut_network(1), 30),
-                  (f"cut the system leader off for {seconds} s", cut_network(seconds), 90),
-                  (f"cut all nodes off for {seconds} s", cut_network(seconds, everywhere=True), seconds + 60)]
+        steps += [
+            ("cut the system leader off for 1 s", cut_network(1), 30),
+            (f"cut the system leader off for {seconds} s", cut_network(seconds), 90),
+            (f"cut all nodes off for {seconds} s", cut_network(seconds, everywhere=True), seconds + 60),
+        ]
     return [step for step in steps if options.steps in step[0]]
 
 
@@ -350,10 +402,17 @@ def disturb(cluster, load, name, step, limit):
 
 
 def main():
-    parser = argparse.ArgumentParser(description="Tests the chart on the Kubernetes cluster of KUBECONFIG.", epilog=EXAMPLES,
-                                     prog="cluster", formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--image", default=os.environ.get("IRONHUB_IMAGE", "ironhub:latest"),
-                        help="image of the hub, which the cluster can pull or has [variable IRONHUB_IMAGE]")
+    parser = argparse.ArgumentParser(
+        description="Tests the chart on the Kubernetes cluster of KUBECONFIG.",
+        epilog=EXAMPLES,
+        prog="cluster",
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "--image",
+        default=os.environ.get("IRONHUB_IMAGE", "ironhub:latest"),
+        help="image of the hub, which the cluster can pull or has [variable IRONHUB_IMAGE]",
+    )
     parser.add_argument("--from-image", help="image of an older version, which the rolling upgrade replaces")
     parser.add_argument("--namespace", default="ironhub-test", help="namespace of the test; its hub is deleted first")
     parser.add_argument("--size", default="2Gi", help="size of the volumes")
@@ -361,8 +420,9 @@ def main():
     parser.add_argument("--node-on", help="command that switches it on again")
     parser.add_argument("--cut", help="command that cuts the Kubernetes node {node} off from all others")
     parser.add_argument("--heal", help="command that connects it again")
-    parser.add_argument("--cut-seconds", type=int, default=120,
-                        help="duration of the long network partitions [default: 120]")
+    parser.add_argument(
+        "--cut-seconds", type=int, default=120, help="duration of the long network partitions [default: 120]"
+    )
     parser.add_argument("--steps", default="", help="run only the steps whose names contain this text")
     options = parser.parse_args()
     if bool(options.node_off) != bool(options.node_on):
@@ -376,7 +436,9 @@ def main():
         folder = pathlib.Path(folder)
         cluster = Cluster(options, folder)
         cluster.kubectl("create", "namespace", options.namespace, check=False)
-        cluster.kubectl("label", "--overwrite", "namespace", options.namespace, "pod-security.kubernetes.io/enforce=restricted")
+        cluster.kubectl(
+            "label", "--overwrite", "namespace", options.namespace, "pod-security.kubernetes.io/enforce=restricted"
+        )
         cluster.remove()
         cluster.upgrade("--set", f"replicas={1 if 'grow to three nodes' in [name for name, *_ in steps] else 3}")
         cluster.check_memory()
@@ -397,8 +459,10 @@ def main():
                 raise
             finally:
                 load.stop()
-        environment = dict(line.split("=", 1) for line in cluster.kubectl(
-            "exec", "hub-1", "-c", "ironhub", "--", "cat", "data/hub.env").splitlines())
+        environment = dict(
+            line.split("=", 1)
+            for line in cluster.kubectl("exec", "hub-1", "-c", "ironhub", "--", "cat", "data/hub.env").splitlines()
+        )
         lost = missing(environment["IRONHUB_EVENTHUB_CONNECTION_STRING"], folder / "ca.pem", load.acknowledged)
         assert not lost, f"{len(lost)} of {len(load.acknowledged)} acknowledged messages are lost: {sorted(lost)[:5]}"
         print(f"{len(load.acknowledged)} acknowledged messages, none lost")

@@ -14,10 +14,19 @@ def follow(cluster, page, words, check=True):
     """Runs the first block of commands after these words of a page. Returns its output."""
     text = (ROOT / "docs" / page).read_text().split(words, 1)[1]
     block = re.search(r"```sh\n(.*?)```", text, re.DOTALL)[1]
-    block = block.replace("-f values.yaml", shlex.join(["-f", str(cluster.folder / "values.yaml"), *cluster.all_values()]))
+    block = block.replace(
+        "-f values.yaml", shlex.join(["-f", str(cluster.folder / "values.yaml"), *cluster.all_values()])
+    )
     namespace = "".join(f'{tool}() {{ command {tool} -n "$NAMESPACE" "$@"; }}\n' for tool in ("kubectl", "helm"))
-    result = subprocess.run(["bash", "-ec", namespace + block], cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                            text=True, timeout=900, env={**os.environ, "NAMESPACE": cluster.options.namespace})
+    result = subprocess.run(
+        ["bash", "-ec", namespace + block],
+        cwd=ROOT,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        timeout=900,
+        env={**os.environ, "NAMESPACE": cluster.options.namespace},
+    )
     assert (result.returncode == 0) == check, f"{block}\n{result.stdout}"
     return result.stdout
 
@@ -29,16 +38,32 @@ def recover(cluster):
 
 def restore(cluster):
     """Restores a scheduled backup with a new secret: beside old volumes, then with a wrong name, and then correctly."""
+
     def attempt(file, **options):
-        (cluster.folder / "values.yaml").write_text(json.dumps({
-            "backup": {"schedule": "@yearly", "existingClaim": "backups"}, "restore": {"file": file},
-            "settings": {"events": {"retention_hours": 72}}}))
+        (cluster.folder / "values.yaml").write_text(
+            json.dumps(
+                {
+                    "backup": {"schedule": "@yearly", "existingClaim": "backups"},
+                    "restore": {"file": file},
+                    "settings": {"events": {"retention_hours": 72}},
+                }
+            )
+        )
         return follow(cluster, "operations/backup.md", "To restore, install the chart", **options)
 
-    (cluster.folder / "claim.json").write_text(json.dumps({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": {"name": "backups", "labels": {"app.kubernetes.io/instance": "hub"}},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": cluster.options.size}}}}))
+    (cluster.folder / "claim.json").write_text(
+        json.dumps(
+            {
+                "apiVersion": "v1",
+                "kind": "PersistentVolumeClaim",
+                "metadata": {"name": "backups", "labels": {"app.kubernetes.io/instance": "hub"}},
+                "spec": {
+                    "accessModes": ["ReadWriteOnce"],
+                    "resources": {"requests": {"storage": cluster.options.size}},
+                },
+            }
+        )
+    )
     cluster.kubectl("apply", "-f", cluster.folder / "claim.json")
     cluster.upgrade("--set", "replicas=3,backup.schedule=@yearly,backup.existingClaim=backups")
     cluster.kubectl("create", "job", "first-backup", "--from=cronjob/hub-backup")

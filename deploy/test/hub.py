@@ -53,14 +53,34 @@ class Hub:
         # A hub that ran here before had other ports.
         (self.data / "listeners.json").unlink(missing_ok=True)
         self.log = open(folder / "hub.log", "w")
-        ports = [flag for name in ("mqtt", "mqtts", "amqps", "https", "admin")
-                 for flag in (f"--{name}-listen", "127.0.0.1:0")]
+        ports = [
+            flag
+            for name in ("mqtt", "mqtts", "amqps", "https", "admin")
+            for flag in (f"--{name}-listen", "127.0.0.1:0")
+        ]
         self.process = subprocess.Popen(
-            [BINARY, "serve", "--data-dir", self.data, "--cluster-listen", "off", "--hub-partitions", "4",
-             "--outbound-allow", "127.0.0.1", *ports, *flags], stderr=self.log, env={**os.environ, **environment})
+            [
+                BINARY,
+                "serve",
+                "--data-dir",
+                self.data,
+                "--cluster-listen",
+                "off",
+                "--hub-partitions",
+                "4",
+                "--outbound-allow",
+                "127.0.0.1",
+                *ports,
+                *flags,
+            ],
+            stderr=self.log,
+            env={**os.environ, **environment},
+        )
         try:
             listeners = wait(lambda: json.loads((self.data / "listeners.json").read_text()))
-            self.admin, self.https, self.amqps, self.mqtts = (listeners[name] for name in ("admin", "https", "amqps", "mqtts"))
+            self.admin, self.https, self.amqps, self.mqtts = (
+                listeners[name] for name in ("admin", "https", "amqps", "mqtts")
+            )
             wait(lambda: get(f"http://{self.admin}/health/ready") == '{"status":"ready"}')
         except BaseException:
             self.process.kill()
@@ -71,7 +91,9 @@ class Hub:
         return subprocess.Popen([BINARY, *arguments, "--data-dir", self.data], stdout=subprocess.DEVNULL)
 
     def run(self, *arguments, succeeds=True):
-        result = subprocess.run([BINARY, *arguments, "--data-dir", self.data], capture_output=True, text=True, timeout=60)
+        result = subprocess.run(
+            [BINARY, *arguments, "--data-dir", self.data], capture_output=True, text=True, timeout=60
+        )
         assert (result.returncode == 0) == succeeds, f"{arguments}: {result.stdout} {result.stderr}"
 
     def stop(self):
@@ -89,9 +111,24 @@ class Hub:
         self.run("route", "create", "all", "--endpoint", "events", "--endpoint", "working", "--endpoint", "broken")
         clients = [self.start("events")]
         for protocol in ("mqtt", "amqp", "https"):
-            clients.append(self.start(
-                "device", "simulate", "--count", "5", "--prefix", f"{protocol}-", "--create", "--protocol", protocol,
-                "--interval", "200ms", "--duration", f"{LOAD_SECONDS}s", "--quiet"))
+            clients.append(
+                self.start(
+                    "device",
+                    "simulate",
+                    "--count",
+                    "5",
+                    "--prefix",
+                    f"{protocol}-",
+                    "--create",
+                    "--protocol",
+                    protocol,
+                    "--interval",
+                    "200ms",
+                    "--duration",
+                    f"{LOAD_SECONDS}s",
+                    "--quiet",
+                )
+            )
         wrong_key = "HostName=127.0.0.1;DeviceId=mqtt-1;SharedAccessKey=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
         address, port = self.mqtts.rsplit(":", 1)
         time.sleep(3)
@@ -127,16 +164,26 @@ class Webhook(http.server.BaseHTTPRequestHandler):
 class Prometheus:
     def __init__(self, folder, target):
         port = free_port()
-        (folder / "prometheus.yml").write_text(json.dumps({
-            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-            "rule_files": [str(ALERTS)],
-            "scrape_configs": [{"job_name": JOB, "static_configs": [{"targets": [target]}]}],
-        }))
+        (folder / "prometheus.yml").write_text(
+            json.dumps(
+                {
+                    "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+                    "rule_files": [str(ALERTS)],
+                    "scrape_configs": [{"job_name": JOB, "static_configs": [{"targets": [target]}]}],
+                }
+            )
+        )
         self.url = f"http://127.0.0.1:{port}/api/v1/"
         self.log = open(folder / "prometheus.log", "w")
         self.process = subprocess.Popen(
-            ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/tsdb",
-             f"--web.listen-address=127.0.0.1:{port}"], stderr=self.log)
+            [
+                "prometheus",
+                f"--config.file={folder}/prometheus.yml",
+                f"--storage.tsdb.path={folder}/tsdb",
+                f"--web.listen-address=127.0.0.1:{port}",
+            ],
+            stderr=self.log,
+        )
         try:
             wait(lambda: self.query("up == 1")["data"]["result"])
         except BaseException:

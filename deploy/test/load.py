@@ -19,7 +19,12 @@ class Load:
         script = pathlib.Path(__file__).parent / "devices.mjs"
         self.process = subprocess.Popen(
             [os.environ["IRONHUB_SDK"] + "/node/node", script, json.dumps(devices)],
-            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, env=environment, text=True)
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=log,
+            env=environment,
+            text=True,
+        )
         self.acknowledged = []
         self.last = dict.fromkeys(devices, time.monotonic())
         self.gaps = dict.fromkeys(devices, 0.0)
@@ -61,14 +66,21 @@ def missing(connection_string, ca, acknowledged, seconds=120):
 
     def client():
         return EventHubConsumerClient.from_connection_string(
-            connection_string, consumer_group="$Default", connection_verify=str(ca))
+            connection_string, consumer_group="$Default", connection_verify=str(ca)
+        )
 
     with client() as first:
         partitions = first.get_partition_ids()
     # One client for each partition: a client for all of them would first claim them one after the other.
     clients = [(client(), partition) for partition in partitions]
-    readers = [threading.Thread(target=reader.receive, daemon=True, kwargs={
-        "on_event": on_event, "partition_id": partition, "starting_position": "-1"}) for reader, partition in clients]
+    readers = [
+        threading.Thread(
+            target=reader.receive,
+            daemon=True,
+            kwargs={"on_event": on_event, "partition_id": partition, "starting_position": "-1"},
+        )
+        for reader, partition in clients
+    ]
     for reader in readers:
         reader.start()
     end = time.monotonic() + seconds

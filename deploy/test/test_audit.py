@@ -15,12 +15,36 @@ import sas  # noqa: E402
 SECRET = "c2VjcmV0LWtleS1vZi1hLXJlcXVlc3Q="
 # Operations that only return data, or that are the normal work of devices and services.
 UNAUDITED = {
-    "query", "query_jobs", "test_routes", "test_route", "test_configuration_queries", "verify_partition",
+    "query",
+    "query_jobs",
+    "test_routes",
+    "test_route",
+    "test_configuration_queries",
+    "verify_partition",
     "verify_files",
-    "send_c2d", "receive_c2d", "complete_c2d", "abandon_c2d", "receive_feedback", "complete_feedback", "abandon_feedback",
-    "send_d2c", "announce_upload", "finish_upload", "not_built", "list_scope", "get_scope_identity",
-    "put_module_below", "get_module_below", "list_modules_below", "delete_module_below",
-    "explain_routes", "query_enrollments", "query_enrollment_groups", "query_registrations", "register", "look_up_registration",
+    "send_c2d",
+    "receive_c2d",
+    "complete_c2d",
+    "abandon_c2d",
+    "receive_feedback",
+    "complete_feedback",
+    "abandon_feedback",
+    "send_d2c",
+    "announce_upload",
+    "finish_upload",
+    "not_built",
+    "list_scope",
+    "get_scope_identity",
+    "put_module_below",
+    "get_module_below",
+    "list_modules_below",
+    "delete_module_below",
+    "explain_routes",
+    "query_enrollments",
+    "query_enrollment_groups",
+    "query_registrations",
+    "register",
+    "look_up_registration",
 }
 # These are in the log only for an id that exists.
 KEY_READS = {"get_policy": "reader", "get_enrollment_group_keys": "sensors", "get_enrollment_keys": "meter"}
@@ -77,8 +101,22 @@ def test_each_administrative_request_is_logged(tmp_path):
     assert not missing, missing
     assert [line["status"] for line in audit if (line["operation"], line["ids"]) == ("put_policy", "reader")] == [201]
     assert [line["operation"] for line in audit if line["ids"] == "pump-17"] == ["put_device"]
-    assert {(line["operation"], line["ids"]) for line in audit if line["message"] == "keys read"} >= set(KEY_READS.items())
-    results = [(line["ids"], line["message"]) for line in audit if line["ids"].startswith(("sensors", "pumps", "valve", "no id", "reader"))]
-    assert results == [("reader", "hub changed"), ("reader", "keys read"), ("sensors", "hub changed"), ("pumps", "hub changed"),
-                       ("sensors", "change refused"), ("sensors", "keys read"), ("valve-1,valve-2", "device changed"), ("no id", "change refused")]
+    assert {(line["operation"], line["ids"]) for line in audit if line["message"] == "keys read"} >= set(
+        KEY_READS.items()
+    )
+    results = [
+        (line["ids"], line["message"])
+        for line in audit
+        if line["ids"].startswith(("sensors", "pumps", "valve", "no id", "reader"))
+    ]
+    assert results == [
+        ("reader", "hub changed"),
+        ("reader", "keys read"),
+        ("sensors", "hub changed"),
+        ("pumps", "hub changed"),
+        ("sensors", "change refused"),
+        ("sensors", "keys read"),
+        ("valve-1,valve-2", "device changed"),
+        ("no id", "change refused"),
+    ]
     assert SECRET not in text and key not in text and "sig=" not in text

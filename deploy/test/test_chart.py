@@ -99,7 +99,9 @@ def test_a_restore_fills_the_volume_of_the_first_node_before_any_node_starts():
         validate(document, KUBERNETES[-1])
         for pod in pods(document):
             check_restricted(pod)
-    assert [o["metadata"]["name"] for o in objects if o["kind"] in ("StatefulSet", "Job", "CronJob")] == ["hub-restore-1"]
+    assert [o["metadata"]["name"] for o in objects if o["kind"] in ("StatefulSet", "Job", "CronJob")] == [
+        "hub-restore-1"
+    ]
     claim = only(objects, "PersistentVolumeClaim")
     template = only(render(*values), "StatefulSet")["spec"]["volumeClaimTemplates"][0]
     assert claim["metadata"]["name"] == f"{template['metadata']['name']}-hub-1"
@@ -137,7 +139,9 @@ def test_nodes_start_together_and_stop_one_after_another():
 
 def test_credentials_are_kept_with_the_volumes():
     for is_deleted in (False, True):
-        secret = only(render("--set", f"persistence.deleteWithRelease={str(is_deleted).lower()}"), "Secret", "-credentials")
+        secret = only(
+            render("--set", f"persistence.deleteWithRelease={str(is_deleted).lower()}"), "Secret", "-credentials"
+        )
         assert ("helm.sh/resource-policy" in secret["metadata"].get("annotations", {})) != is_deleted
 
 
@@ -160,7 +164,9 @@ def test_long_starts_and_stops_are_not_interrupted():
 
 def test_nodes_stay_on_an_unreachable_host():
     """Otherwise Kubernetes would restart them when the host is reachable again."""
-    tolerations = only(render("--set", "tolerations[0].key=iot"), "StatefulSet")["spec"]["template"]["spec"]["tolerations"]
+    tolerations = only(render("--set", "tolerations[0].key=iot"), "StatefulSet")["spec"]["template"]["spec"][
+        "tolerations"
+    ]
     unreachable = {"key": "node.kubernetes.io/unreachable", "operator": "Exists", "effect": "NoExecute"}
     assert tolerations == [unreachable, {"key": "iot"}]
 
@@ -168,8 +174,14 @@ def test_nodes_stay_on_an_unreachable_host():
 def test_all_pods_run_on_the_chosen_hosts():
     values = yaml.safe_load((HERE / "values" / "large.yaml").read_text())
     affinity = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": []}}
-    objects = render("-f", HERE / "values" / "large.yaml", "--set", "loadTest.enabled=true,settings.fault_injection=true",
-                     "--set-json", f"affinity.nodeAffinity={json.dumps(affinity)}")
+    objects = render(
+        "-f",
+        HERE / "values" / "large.yaml",
+        "--set",
+        "loadTest.enabled=true,settings.fault_injection=true",
+        "--set-json",
+        f"affinity.nodeAffinity={json.dumps(affinity)}",
+    )
     found = [pod for document in objects for pod in pods(document)]
     assert len(found) == 4
     for pod in found:
@@ -181,7 +193,9 @@ def test_all_pods_run_on_the_chosen_hosts():
 
 def test_the_memory_limit_can_be_lower_than_the_default():
     """Without a request, Kubernetes requests the limit. It refuses requests above the limit."""
-    node = only(render("--set", "resources.limits.memory=512Mi"), "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+    node = only(render("--set", "resources.limits.memory=512Mi"), "StatefulSet")["spec"]["template"]["spec"][
+        "containers"
+    ][0]
     assert node["resources"] == {"requests": {"cpu": "500m"}, "limits": {"memory": "512Mi"}}
 
 
@@ -229,12 +243,24 @@ def test_settings_reach_the_hub_as_they_were_written():
 
 
 def test_all_settings_of_the_nodes_are_accepted():
-    text = (HERE.parent.parent / "docs/reference/settings.md").read_text().split("## Settings of a node")[1].split("## Logs")[0]
-    keys = {key for column in re.findall(r"^\| `--[^|]*\|([^|]*)\|", text, re.MULTILINE) for key in re.findall(r"`(.+?)`", column)}
+    text = (
+        (HERE.parent.parent / "docs/reference/settings.md")
+        .read_text()
+        .split("## Settings of a node")[1]
+        .split("## Logs")[0]
+    )
+    keys = {
+        key
+        for column in re.findall(r"^\| `--[^|]*\|([^|]*)\|", text, re.MULTILINE)
+        for key in re.findall(r"`(.+?)`", column)
+    }
     own = {key for key in keys if key.split(".")[0] not in ("cluster", "data_dir", "listen", "tls")}
     assert len(own) > 10
     arguments = [part for key in own for part in ("--set", f"nodeSettings.{key}=1")]
-    env = {variable["name"] for variable in only(render(*arguments), "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["env"]}
+    env = {
+        variable["name"]
+        for variable in only(render(*arguments), "StatefulSet")["spec"]["template"]["spec"]["containers"][0]["env"]
+    }
     assert {f"IRONHUB_{key.replace('.', '_').upper()}" for key in own} <= env
 
 
@@ -243,8 +269,11 @@ def test_adapters_reach_their_port_if_they_are_enabled():
         objects = render("--set", f"gateway.enabled={str(enabled).lower()},service.type=LoadBalancer")
         node = only(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
         allowed = only(objects, "NetworkPolicy")["spec"]["ingress"][0]["ports"]
-        services = [(one["metadata"]["name"], one["spec"].get("type", "ClusterIP")) for one in objects
-                    if one["kind"] == "Service" and 7443 in [port["port"] for port in one["spec"]["ports"]]]
+        services = [
+            (one["metadata"]["name"], one["spec"].get("type", "ClusterIP"))
+            for one in objects
+            if one["kind"] == "Service" and 7443 in [port["port"] for port in one["spec"]["ports"]]
+        ]
         assert ("0.0.0.0:7443" in [variable.get("value") for variable in node["env"]]) == enabled
         assert ({"name": "gateway", "containerPort": 7443} in node["ports"]) == enabled
         assert ({"port": "gateway"} in allowed) == enabled

@@ -16,5 +16,6 @@ def test_unknown_service_names_are_an_early_error(monkeypatch):
     monkeypatch.setattr(sys, "argv", ["cluster"])
     monkeypatch.setattr(socket, "getaddrinfo", unknown)
     import cluster
+
     with pytest.raises(SystemExit, match="kubernetes.default.svc not found.*Run the test in a pod"):
         cluster.main()

@@ -20,8 +20,13 @@ RULES = {rule["alert"]: rule for group in yaml.safe_load(ALERTS.read_text())["gr
 # Only a hub of several nodes has metrics with this prefix.
 PEERS = "ironhub_peer_"
 # Their labels are not known before the first request, or before there is an endpoint.
-LATE = {"ironhub_http_requests_total", "ironhub_routing_delivered_total", "ironhub_routing_retried_total",
-        "ironhub_routing_dead_lettered_total", "ironhub_routing_dropped_total"}
+LATE = {
+    "ironhub_http_requests_total",
+    "ironhub_routing_delivered_total",
+    "ironhub_routing_retried_total",
+    "ironhub_routing_dead_lettered_total",
+    "ironhub_routing_dropped_total",
+}
 
 
 @pytest.fixture(scope="module")
@@ -41,13 +46,17 @@ def observed(tmp_path_factory):
 
 
 def documented():
-    return metric_names("\n".join(re.findall(r"^\|.*$", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE)))
+    return metric_names(
+        "\n".join(re.findall(r"^\|.*$", (ROOT / "docs/reference/metrics.md").read_text(), re.MULTILINE))
+    )
 
 
 def defined():
     """Names of the metrics in the source code, where they contain dots."""
     files = [file for folder in ("broker", "cluster") for file in (ROOT / folder).glob("**/src/**/*.rs")]
-    names = {name for file in files for name in re.findall(r'"((?:ironhub|process)(?:\.[a-z0-9_]+){2,})";', file.read_text())}
+    names = {
+        name for file in files for name in re.findall(r'"((?:ironhub|process)(?:\.[a-z0-9_]+){2,})";', file.read_text())
+    }
     return {name.replace(".", "_") for name in names}
 
 
@@ -116,72 +125,141 @@ FIRING = [
     ("IronhubNodeDown", [('ironhub_cluster_nodes{state="down"}', "1x60", "0x60")]),
     ("IronhubNoLeader", [("ironhub_partitions_leaderless", "9x60", "0x60")]),
     # A difference of one is balanced.
-    ("IronhubLeadersUnbalanced", [
-        ("ironhub_partitions_leading", "17x60", "17x60"), ('ironhub_partitions_leading{instance="hub-2"}', "15x60", "16x60"),
-        ('ironhub_connections_open{instance="hub-2"}', "100x60", "100x60")]),
+    (
+        "IronhubLeadersUnbalanced",
+        [
+            ("ironhub_partitions_leading", "17x60", "17x60"),
+            ('ironhub_partitions_leading{instance="hub-2"}', "15x60", "16x60"),
+            ('ironhub_connections_open{instance="hub-2"}', "100x60", "100x60"),
+        ],
+    ),
     # A node without clients is not meant to lead.
-    ("IronhubLeadersUnbalanced", [
-        ("ironhub_partitions_leading", "33x60", "33x60"), ('ironhub_partitions_leading{instance="hub-2"}', "0x60", "0x60"),
-        ("ironhub_connections_open", "100x60", "200x60"), ('ironhub_connections_open{instance="hub-2"}', "100x60", "0x60")]),
+    (
+        "IronhubLeadersUnbalanced",
+        [
+            ("ironhub_partitions_leading", "33x60", "33x60"),
+            ('ironhub_partitions_leading{instance="hub-2"}', "0x60", "0x60"),
+            ("ironhub_connections_open", "100x60", "200x60"),
+            ('ironhub_connections_open{instance="hub-2"}', "100x60", "0x60"),
+        ],
+    ),
     ("IronhubReplicaBehind", [("ironhub_raft_lag_entries", "20000x60", "5x60")]),
     ("IronhubReplicaFailed", [("ironhub_partitions_failed", "1x60", "0x60")]),
     ("IronhubReplicasDiffer", [("ironhub_partitions_differing_total", "0x9 1x50", "1x60")]),
     ("IronhubRestarts", [("ironhub_build_info", "1x60", "1x60"), ("process_start_time_seconds", "0+60x60", "5x60")]),
     # The node is down at the moment of the evaluation.
     ("IronhubRestarts", [("ironhub_build_info", "1x20", "1x60"), ("process_start_time_seconds", "0+60x20", "5x60")]),
-    ("IronhubDiskAlmostFull", [("ironhub_disk_free_bytes", "10x60", "50x60"), ("ironhub_disk_size_bytes", "100x60", "100x60")]),
+    (
+        "IronhubDiskAlmostFull",
+        [("ironhub_disk_free_bytes", "10x60", "50x60"), ("ironhub_disk_size_bytes", "100x60", "100x60")],
+    ),
     ("IronhubWritesRefused", [('ironhub_disk_writes_refused{writes="telemetry"}', "1x60", "0x60")]),
-    ("IronhubDiskSlow", [('ironhub_raft_write_seconds_bucket{le="0.1"}', "0x60", "0+60x60"),
-                         ('ironhub_raft_write_seconds_bucket{le="0.5"}', "0+60x60", "0+60x60"),
-                         ('ironhub_raft_write_seconds_bucket{le="+Inf"}', "0+60x60", "0+60x60")]),
+    (
+        "IronhubDiskSlow",
+        [
+            ('ironhub_raft_write_seconds_bucket{le="0.1"}', "0x60", "0+60x60"),
+            ('ironhub_raft_write_seconds_bucket{le="0.5"}', "0+60x60", "0+60x60"),
+            ('ironhub_raft_write_seconds_bucket{le="+Inf"}', "0+60x60", "0+60x60"),
+        ],
+    ),
     ("IronhubClockUnconfirmed", [("ironhub_clock_unconfirmed", "1x60", "0x60")]),
-    ("IronhubMemoryHigh", [("process_resident_memory_bytes", "95x60", "50x60"), ("ironhub_memory_limit_bytes", "100x60", "100x60")]),
+    (
+        "IronhubMemoryHigh",
+        [("process_resident_memory_bytes", "95x60", "50x60"), ("ironhub_memory_limit_bytes", "100x60", "100x60")],
+    ),
     ("IronhubNodesShareHost", [("ironhub_cluster_nodes_sharing_host", "2x60", "1x60")]),
     # A drained node leads nothing, but its clients see its certificate.
-    ("IronhubCertificateExpires", [
-        ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
-        ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa"}', "-7776000x60", "0x60"),
-        ("ironhub_partitions_leading", "0x60", "0x60"), ("ironhub_connections_open", "100x60", "100x60")]),
+    (
+        "IronhubCertificateExpires",
+        [
+            ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
+            ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa"}', "-7776000x60", "0x60"),
+            ("ironhub_partitions_leading", "0x60", "0x60"),
+            ("ironhub_connections_open", "100x60", "100x60"),
+        ],
+    ),
     # The certificate of a node without clients does not count.
-    ("IronhubCertificateExpires", [
-        ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
-        ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa", instance="hub-2"}', "9000000x60", "86400x60"),
-        ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa"}', "-7776000x60", "0x60"),
-        ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa", instance="hub-2"}', "0x60", "-7776000x60"),
-        ("ironhub_partitions_leading", "32x60", "32x60"), ('ironhub_partitions_leading{instance="hub-2"}', "0x60", "0x60")]),
+    (
+        "IronhubCertificateExpires",
+        [
+            ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa"}', "86400x60", "9000000x60"),
+            ('ironhub_tls_certificate_expiry_timestamp_seconds{key="rsa", instance="hub-2"}', "9000000x60", "86400x60"),
+            ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa"}', "-7776000x60", "0x60"),
+            ('ironhub_tls_certificate_start_timestamp_seconds{key="rsa", instance="hub-2"}', "0x60", "-7776000x60"),
+            ("ironhub_partitions_leading", "32x60", "32x60"),
+            ('ironhub_partitions_leading{instance="hub-2"}', "0x60", "0x60"),
+        ],
+    ),
     # A certificate for six days is renewed after four.
-    ("IronhubCertificateExpires", [
-        ('ironhub_tls_certificate_expiry_timestamp_seconds{key="ecdsa"}', "86400x60", "172800x60"),
-        ('ironhub_tls_certificate_start_timestamp_seconds{key="ecdsa"}', "-432000x60", "-345600x60"),
-        ("ironhub_partitions_leading", "32x60", "32x60")]),
-    ("IronhubAuthorityExpires", [
-        ('ironhub_tls_authority_expiry_timestamp_seconds{key="ecdsa"}', "8640000x60", "86400000x60"),
-        ("ironhub_partitions_leading", "32x60", "32x60")]),
+    (
+        "IronhubCertificateExpires",
+        [
+            ('ironhub_tls_certificate_expiry_timestamp_seconds{key="ecdsa"}', "86400x60", "172800x60"),
+            ('ironhub_tls_certificate_start_timestamp_seconds{key="ecdsa"}', "-432000x60", "-345600x60"),
+            ("ironhub_partitions_leading", "32x60", "32x60"),
+        ],
+    ),
+    (
+        "IronhubAuthorityExpires",
+        [
+            ('ironhub_tls_authority_expiry_timestamp_seconds{key="ecdsa"}', "8640000x60", "86400000x60"),
+            ("ironhub_partitions_leading", "32x60", "32x60"),
+        ],
+    ),
     # The time begins at 0 in these tests, so the renewal starts before 1970.
-    ("IronhubOldKeyValid", [
-        ('ironhub_keys_renewal_start_timestamp_seconds{key="node-ca"}', "-8640000x60", "0x60"),
-        ("ironhub_partitions_leading", "32x60", "32x60")]),
+    (
+        "IronhubOldKeyValid",
+        [
+            ('ironhub_keys_renewal_start_timestamp_seconds{key="node-ca"}', "-8640000x60", "0x60"),
+            ("ironhub_partitions_leading", "32x60", "32x60"),
+        ],
+    ),
     ("IronhubBackupOld", [("ironhub_backups_latest_timestamp_seconds", "-259200x60", "-86400x60")]),
     ("IronhubFilesLost", [("ironhub_files_lost", "1x60", "0x60")]),
     ("IronhubFilesMissing", [("ironhub_files_missing", "3x60", "3x10 0x50")]),
     ("IronhubFilesDamaged", [("ironhub_files_damaged_total", "0x10 1x50", "1x60")]),
     ("IronhubConnectionsRefused", [('ironhub_connections_refused_total{reason="full"}', "0+600x60", "0x60")]),
-    ("IronhubLoginsRefused", [('ironhub_connects_refused_total{error="unauthorized"}', "0+60x60", "0+1x60"),
-                              ("ironhub_connects_total", "0+60x60", "0+60x60")]),
+    (
+        "IronhubLoginsRefused",
+        [
+            ('ironhub_connects_refused_total{error="unauthorized"}', "0+60x60", "0+1x60"),
+            ("ironhub_connects_total", "0+60x60", "0+60x60"),
+        ],
+    ),
     # Many accepted requests of services do not hide a fleet with wrong tokens.
-    ("IronhubLoginsRefused", [('ironhub_connects_refused_total{protocol="amqp", error="unauthorized"}', "0+60x60", "0+1x60"),
-                              ('ironhub_connects_total{protocol="amqp"}', "0+60x60", "0+60x60"),
-                              ('ironhub_connects_total{protocol="https"}', "0+6000x60", "0+6000x60")]),
+    (
+        "IronhubLoginsRefused",
+        [
+            ('ironhub_connects_refused_total{protocol="amqp", error="unauthorized"}', "0+60x60", "0+1x60"),
+            ('ironhub_connects_total{protocol="amqp"}', "0+60x60", "0+60x60"),
+            ('ironhub_connects_total{protocol="https"}', "0+6000x60", "0+6000x60"),
+        ],
+    ),
     # No login or message was ever accepted.
     ("IronhubLoginsRefused", [('ironhub_connects_refused_total{error="unauthorized"}', "0+60x60", "5x60")]),
     ("IronhubTelemetryRefused", [('ironhub_d2c_refused_total{error="busy"}', "0+60x60", "5x60")]),
-    ("IronhubTelemetryRefused", [('ironhub_d2c_refused_total{error="busy"}', "0+60x60", "0x60"),
-                                 ("ironhub_d2c_accepted_total", "0+600x60", "0+600x60")]),
-    ("IronhubEndpointFailing", [('ironhub_routing_retried_total{endpoint="a"}', "0+6x60", "0+6x60"),
-                                ('ironhub_routing_delivered_total{endpoint="a"}', "5x60", "0+60x60")]),
+    (
+        "IronhubTelemetryRefused",
+        [
+            ('ironhub_d2c_refused_total{error="busy"}', "0+60x60", "0x60"),
+            ("ironhub_d2c_accepted_total", "0+600x60", "0+600x60"),
+        ],
+    ),
+    (
+        "IronhubEndpointFailing",
+        [
+            ('ironhub_routing_retried_total{endpoint="a"}', "0+6x60", "0+6x60"),
+            ('ironhub_routing_delivered_total{endpoint="a"}', "5x60", "0+60x60"),
+        ],
+    ),
     ("IronhubMessagesDropped", [('ironhub_routing_dropped_total{endpoint="a"}', "0+6x60", "0x60")]),
-    ("IronhubProvisioningFailing", [('ironhub_provisioning_requests_total{result="no_hub"}', "0+6x60", "0x60"),
-                                    ('ironhub_provisioning_requests_total{result="not_enrolled"}', "0x60", "0+6x60")]),
+    (
+        "IronhubProvisioningFailing",
+        [
+            ('ironhub_provisioning_requests_total{result="no_hub"}', "0+6x60", "0x60"),
+            ('ironhub_provisioning_requests_total{result="not_enrolled"}', "0x60", "0+6x60"),
+        ],
+    ),
 ]
 
 
@@ -207,14 +285,21 @@ def test_alerts_fire_only_with_a_problem(name, lines, tmp_path):
 def test_a_schedule_that_never_succeeds_raises_an_alert(tmp_path):
     def case(job, values, fires):
         series = [{"series": f'ironhub_backups_latest_timestamp_seconds{{job="{job}"}}', "values": values}]
-        check = {"expr": 'count(ALERTS{alertstate="firing"})', "eval_time": "49h",
-                 "exp_samples": [{"labels": "{}", "value": 1}] * fires}
+        check = {
+            "expr": 'count(ALERTS{alertstate="firing"})',
+            "eval_time": "49h",
+            "exp_samples": [{"labels": "{}", "value": 1}] * fires,
+        }
         return {"interval": "30m", "input_series": series, "promql_expr_test": [check]}
 
-    groups = only(render("--set", "monitoring.alerts=true,backup.schedule=@daily,backup.existingClaim=missing"), "PrometheusRule")["spec"]
+    groups = only(
+        render("--set", "monitoring.alerts=true,backup.schedule=@daily,backup.existingClaim=missing"), "PrometheusRule"
+    )["spec"]
     (tmp_path / "rules.yaml").write_text(json.dumps(groups))
     cases = [case(JOB, "0x100", True), case(JOB, "0x40 72000x60", False), case("without/schedule", "0x100", False)]
-    (tmp_path / "test.yaml").write_text(json.dumps({"rule_files": ["rules.yaml"], "evaluation_interval": "30m", "tests": cases}))
+    (tmp_path / "test.yaml").write_text(
+        json.dumps({"rule_files": ["rules.yaml"], "evaluation_interval": "30m", "tests": cases})
+    )
     result = subprocess.run(["promtool", "test", "rules", tmp_path / "test.yaml"], capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
 

@@ -45,6 +45,7 @@ class Pods:
 
     def wait_for(self, processes):
         """Waits until all nodes are ready, and members of the same hub."""
+
         def is_complete(node):
             assert all(process.poll() is None for process in processes), "a node has ended"
             admin = f"http://127.0.77.{node}:{self.ports['9600']}"

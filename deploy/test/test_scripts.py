@@ -33,8 +33,14 @@ def run(hub, folder, container):
         (folder / "bin" / name).symlink_to(pathlib.Path(program).resolve())
     key = re.search(r"SharedAccessKeyName=iothubowner;SharedAccessKey=([^;\s]+)", (hub.data / "hub.env").read_text())[1]
     https, amqps, mqtts = (address.rsplit(":", 1)[1] for address in (hub.https, hub.amqps, hub.mqtts))
-    here = {":443": f":{https}", ":5671": f":{amqps}", ":8883": f":{mqtts}", "hub-nodes.iot.svc:9600": hub.admin,
-            "ironhub-loadtest d2c": f"ironhub-loadtest d2c --port {mqtts} --https-port {https}", "$(OWNER_KEY)": key}
+    here = {
+        ":443": f":{https}",
+        ":5671": f":{amqps}",
+        ":8883": f":{mqtts}",
+        "hub-nodes.iot.svc:9600": hub.admin,
+        "ironhub-loadtest d2c": f"ironhub-loadtest d2c --port {mqtts} --https-port {https}",
+        "$(OWNER_KEY)": key,
+    }
 
     def local(text):
         for known, replacement in here.items():
@@ -43,10 +49,17 @@ def run(hub, folder, container):
         return re.sub(r"/tmp/(?=(hub|events|settings)\b)", f"{folder}/", text)
 
     environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HUB_SERVICE_HOST": "127.0.0.1"}
-    environment |= {variable["name"]: local(variable["value"]) for variable in container.get("env", []) if "value" in variable}
+    environment |= {
+        variable["name"]: local(variable["value"]) for variable in container.get("env", []) if "value" in variable
+    }
     with open(folder / "output", "w+") as output:
-        process = subprocess.Popen(list(map(local, container["command"])), env=environment, stdout=output, stderr=output,
-                                   start_new_session=True)
+        process = subprocess.Popen(
+            list(map(local, container["command"])),
+            env=environment,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
         try:
             status = process.wait(120)
         finally:
@@ -69,7 +82,9 @@ def test_helm_test_sends_and_receives_five_messages(hub, tmp_path):
 
 
 def test_the_settings_job_changes_the_hub(hub, tmp_path):
-    container = pod(render("--set", "settings.events.retention_hours=72,settings.c2d.max_delivery_count=7"), "-settings")
+    container = pod(
+        render("--set", "settings.events.retention_hours=72,settings.c2d.max_delivery_count=7"), "-settings"
+    )
     status, output = run(hub, tmp_path, container)
     assert status == 0, output
     shown = subprocess.run([BINARY, "hub", "show", "--data-dir", hub.data], capture_output=True, text=True).stdout
@@ -93,7 +108,8 @@ def test_invalid_settings_are_an_error(hub, tmp_path):
     status, output = run(hub, tmp_path, job["spec"]["template"]["spec"]["containers"][0])
     assert "retention_hours" in output
     assert job["spec"]["podFailurePolicy"]["rules"] == [
-        {"action": "FailJob", "onExitCodes": {"containerName": "settings", "operator": "In", "values": [status]}}]
+        {"action": "FailJob", "onExitCodes": {"containerName": "settings", "operator": "In", "values": [status]}}
+    ]
     assert job["metadata"]["annotations"]["helm.sh/hook-output-log-policy"] == "hook-failed"
 
 

@@ -28,9 +28,11 @@ class Collector(http.server.ThreadingHTTPServer):
 
     def of(self, trace, count):
         """Waits for this number of spans of a trace, and returns them by name."""
+
         def found():
             spans = [span for span in list(self.spans) if span["trace"] == trace]
             return len(spans) >= count and spans
+
         return {span["name"]: span for span in wait(found)}
 
 
@@ -42,10 +44,17 @@ class CollectorHandler(http.server.BaseHTTPRequestHandler):
         for resource in request.resource_spans:
             node = texts(resource.resource.attributes)
             for span in (span for scope in resource.scope_spans for span in scope.spans):
-                self.server.spans.append({
-                    "name": span.name, "trace": span.trace_id.hex(), "id": span.span_id.hex(),
-                    "parent": span.parent_span_id.hex(), "resource": node, "attributes": texts(span.attributes),
-                    "time": span.end_time_unix_nano - span.start_time_unix_nano})
+                self.server.spans.append(
+                    {
+                        "name": span.name,
+                        "trace": span.trace_id.hex(),
+                        "id": span.span_id.hex(),
+                        "parent": span.parent_span_id.hex(),
+                        "resource": node,
+                        "attributes": texts(span.attributes),
+                        "time": span.end_time_unix_nano - span.start_time_unix_nano,
+                    }
+                )
         self.send_response(200)
         self.send_header("content-type", "application/x-protobuf")
         self.send_header("content-length", "0")
@@ -72,8 +81,9 @@ def running(folder, endpoint, *flags, **environment):
 def events(hub):
     """Returns the events that a consumer has received, as a list that grows."""
     received = []
-    process = subprocess.Popen([BINARY, "events", "--json", "--from", "earliest", "--data-dir", hub.data],
-                               stdout=subprocess.PIPE, text=True)
+    process = subprocess.Popen(
+        [BINARY, "events", "--json", "--from", "earliest", "--data-dir", hub.data], stdout=subprocess.PIPE, text=True
+    )
 
     def read():
         for line in process.stdout:
@@ -100,8 +110,19 @@ def test_a_trace_follows_a_message_from_the_device_to_its_consumers(tmp_path):
         hub.run("route", "create", "all", "--endpoint", "events", "--endpoint", "hook")
         for number, protocol in enumerate(("mqtt", "amqp", "https")):
             trace = f"{TRACE[:-1]}{number}"
-            hub.run("device", "simulate", protocol, "--create", "--protocol", protocol, "--messages", "1", "--quiet",
-                    "--property", f"traceparent=00-{trace}-{PARENT}-01")
+            hub.run(
+                "device",
+                "simulate",
+                protocol,
+                "--create",
+                "--protocol",
+                protocol,
+                "--messages",
+                "1",
+                "--quiet",
+                "--property",
+                f"traceparent=00-{trace}-{PARENT}-01",
+            )
             spans = collector.of(trace, 3)
             assert spans.keys() == {"store", "deliver hook", "deliver $Default"}
             for span in spans.values():
@@ -112,9 +133,15 @@ def test_a_trace_follows_a_message_from_the_device_to_its_consumers(tmp_path):
         # The hub starts a trace, and consumers find it in the message.
         time.sleep(1.1)
         hub.run("device", "simulate", "plain", "--create", "--messages", "1", "--quiet")
-        contexts = wait(lambda: set(re.findall(r"00-(\w{32})-(\w{16})-01", json.dumps(
-            [event for event in received if "plain" in json.dumps(event)]))))
-        (trace, span), = contexts
+        contexts = wait(
+            lambda: set(
+                re.findall(
+                    r"00-(\w{32})-(\w{16})-01",
+                    json.dumps([event for event in received if "plain" in json.dumps(event)]),
+                )
+            )
+        )
+        ((trace, span),) = contexts
         spans = collector.of(trace, 3)
         assert spans["store"]["id"] == spans["deliver hook"]["parent"] == spans["deliver $Default"]["parent"] == span
 
@@ -134,9 +161,15 @@ def test_a_broken_collector_does_not_disturb_the_hub(answers, tmp_path):
         port = silent.getsockname()[1] if answers else free_port()
         with running(tmp_path, f"http://127.0.0.1:{port}", "--traces-per-second", "1000") as hub:
             start = time.monotonic()
-            hub.run("device", "simulate", "--count", "10", "--create", "--messages", "500", "--interval", "1ms", "--quiet")
+            hub.run(
+                "device", "simulate", "--count", "10", "--create", "--messages", "500", "--interval", "1ms", "--quiet"
+            )
             assert time.monotonic() - start < 30
-            lost = wait(lambda: re.search(r'ironhub_traces_spans_total{result="lost"} ([1-9]\d*)', get(f"http://{hub.admin}/metrics")))
+            lost = wait(
+                lambda: re.search(
+                    r'ironhub_traces_spans_total{result="lost"} ([1-9]\d*)', get(f"http://{hub.admin}/metrics")
+                )
+            )
             assert int(lost[1]) > 0
             start = time.monotonic()
         assert time.monotonic() - start < 10, "the hub waits for the collector when it stops"

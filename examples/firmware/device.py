@@ -56,7 +56,8 @@ def update(firmware):
 
 def main():
     client = IoTHubDeviceClient.create_from_connection_string(
-        os.environ["DEVICE_CONNECTION_STRING"], server_verification_cert=Path(CA).read_text())
+        os.environ["DEVICE_CONNECTION_STRING"], server_verification_cert=Path(CA).read_text()
+    )
     # A patch contains only the changed values, and an offline device gets none. Both events therefore lead to the whole twin.
     changed = threading.Event()
     client.on_twin_desired_properties_patch_received = lambda patch: changed.set()

@@ -1,17 +1,17 @@
-const { Client: DeviceClient, Message } = require('azure-iot-device');
-const { Mqtt } = require('azure-iot-device-mqtt');
-const { Client: ServiceClient } = require('azure-iothub');
-const { EventHubConsumerClient, earliestEventPosition } = require('@azure/event-hubs');
+const { Client: DeviceClient, Message } = require("azure-iot-device");
+const { Mqtt } = require("azure-iot-device-mqtt");
+const { Client: ServiceClient } = require("azure-iothub");
+const { EventHubConsumerClient, earliestEventPosition } = require("@azure/event-hubs");
 
 const commands = {
   // Sends a message, then waits for one.
   async device() {
     const client = DeviceClient.fromConnectionString(process.env.DEVICE_CONNECTION_STRING, Mqtt);
     await client.open();
-    const received = new Promise((resolve) => client.on('message', resolve));
-    await client.sendEvent(new Message('hello from Node'));
+    const received = new Promise((resolve) => client.on("message", resolve));
+    await client.sendEvent(new Message("hello from Node"));
     const message = await received;
-    console.log('device received:', message.getData().toString());
+    console.log("device received:", message.getData().toString());
     await client.complete(message);
     await client.close();
   },
@@ -20,13 +20,13 @@ const commands = {
   async service() {
     const client = ServiceClient.fromConnectionString(process.env.IRONHUB_SERVICE_CONNECTION_STRING);
     await client.open();
-    await client.send('dev1', 'hello device');
+    await client.send("dev1", "hello device");
     await client.close();
   },
 
   // Prints the messages of all devices, from the oldest on.
   async events() {
-    const client = new EventHubConsumerClient('$Default', process.env.IRONHUB_EVENTHUB_CONNECTION_STRING);
+    const client = new EventHubConsumerClient("$Default", process.env.IRONHUB_EVENTHUB_CONNECTION_STRING);
     const options = {
       startPosition: earliestEventPosition,
       // Otherwise the SDK turns bodies in JSON into objects.
@@ -34,16 +34,19 @@ const commands = {
       // With the default of 60 seconds, events stop for a minute after a node has failed.
       maxWaitTimeInSeconds: 5,
     };
-    client.subscribe({
-      async processEvents(events) {
-        for (const event of events) {
-          console.log(event.systemProperties['iothub-connection-device-id'], 'sent:', event.body.toString());
-        }
+    client.subscribe(
+      {
+        async processEvents(events) {
+          for (const event of events) {
+            console.log(event.systemProperties["iothub-connection-device-id"], "sent:", event.body.toString());
+          }
+        },
+        async processError(error) {
+          console.error(error.message);
+        },
       },
-      async processError(error) {
-        console.error(error.message);
-      },
-    }, options);
+      options,
+    );
   },
 };
 

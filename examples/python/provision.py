@@ -17,7 +17,12 @@ else:
     method, secret = "create_from_x509_certificate", {"x509": X509(*credentials)}
 
 provisioning = getattr(ProvisioningDeviceClient, method)(
-    provisioning_host=os.environ["HUB_HOST"], id_scope=os.environ["ID_SCOPE"], registration_id=registration_id, **secret, **trust)
+    provisioning_host=os.environ["HUB_HOST"],
+    id_scope=os.environ["ID_SCOPE"],
+    registration_id=registration_id,
+    **secret,
+    **trust,
+)
 result = provisioning.register()
 if result.status != "assigned":
     sys.exit(f"{registration_id} is {result.status}")

@@ -17,7 +17,8 @@ def device():
     from azure.iot.device import IoTHubDeviceClient, Message
 
     client = IoTHubDeviceClient.create_from_connection_string(
-        os.environ["DEVICE_CONNECTION_STRING"], server_verification_cert=Path(CA).read_text())
+        os.environ["DEVICE_CONNECTION_STRING"], server_verification_cert=Path(CA).read_text()
+    )
     received = threading.Event()
 
     def on_message(message):
@@ -49,7 +50,8 @@ def events():
     from azure.eventhub.aio import EventHubConsumerClient
 
     client = EventHubConsumerClient.from_connection_string(
-        os.environ["IRONHUB_EVENTHUB_CONNECTION_STRING"], consumer_group="$Default", connection_verify=CA)
+        os.environ["IRONHUB_EVENTHUB_CONNECTION_STRING"], consumer_group="$Default", connection_verify=CA
+    )
 
     async def on_event(partition, event):
         sender = event.system_properties[b"iothub-connection-device-id"].decode()

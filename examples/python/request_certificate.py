@@ -21,8 +21,10 @@ request_file, key_file, chain_file = (Path(folder, f"{registration_id}.{suffix}"
 resource = f"{os.environ['ID_SCOPE']}/registrations/{registration_id}"
 scope, expiry = quote(resource, safe=""), int(time.time()) + 300
 signature = base64.b64encode(hmac.digest(base64.b64decode(key), f"{scope}\n{expiry}".encode(), "sha256"))
-headers = {"Authorization": f"SharedAccessSignature sr={scope}&sig={quote(signature, safe='')}&se={expiry}&skn=registration",
-           "Content-Type": "application/json"}
+headers = {
+    "Authorization": f"SharedAccessSignature sr={scope}&sig={quote(signature, safe='')}&se={expiry}&skn=registration",
+    "Content-Type": "application/json",
+}
 
 
 def call(method, path, body=None):
@@ -39,11 +41,16 @@ while result["status"] == "assigning":
 if result["status"] != "assigned":
     sys.exit(f"{registration_id} is {result['status']}")
 state = result["registrationState"]
-chain_file.write_text("".join(ssl.DER_cert_to_PEM_cert(base64.b64decode(one)) for one in state["issuedCertificateChain"]))
+chain_file.write_text(
+    "".join(ssl.DER_cert_to_PEM_cert(base64.b64decode(one)) for one in state["issuedCertificateChain"])
+)
 
 client = IoTHubDeviceClient.create_from_x509_certificate(
-    X509(str(chain_file), str(key_file)), state["assignedHub"], state["deviceId"],
-    server_verification_cert=Path(os.environ["HUB_CA"]).read_text())
+    X509(str(chain_file), str(key_file)),
+    state["assignedHub"],
+    state["deviceId"],
+    server_verification_cert=Path(os.environ["HUB_CA"]).read_text(),
+)
 client.send_message("first message")
 print(f"{state['deviceId']} sent a message with {chain_file}")
 client.shutdown()

@@ -48,7 +48,8 @@ def open_session(hub, address=BALANCER):
 def client_options(hub, address=BALANCER, seconds=60):
     """Returns the options of a client that does not retry, so that each failure is visible."""
     transport = RequestsTransport(
-        session=open_session(hub, address), connection_verify=hub.ca, connection_timeout=seconds, read_timeout=seconds)
+        session=open_session(hub, address), connection_verify=hub.ca, connection_timeout=seconds, read_timeout=seconds
+    )
     return {"transport": transport, "retry_total": 0}
 
 
@@ -59,8 +60,18 @@ def open_account(hub, address=BALANCER, seconds=60, **options):
 
 def sign_url(cluster, container, name):
     """Returns a URL with which everybody can download a blob, signed with the key of the leading node."""
-    return cluster.command("storage", "sas", "--container", container, "--blob", name, "--permissions", "r",
-                           "--data-dir", cluster.leader().data).stdout.strip()
+    return cluster.command(
+        "storage",
+        "sas",
+        "--container",
+        container,
+        "--blob",
+        name,
+        "--permissions",
+        "r",
+        "--data-dir",
+        cluster.leader().data,
+    ).stdout.strip()
 
 
 def read_version(blob):

@@ -12,8 +12,16 @@ from azure.core.exceptions import AzureError
 import eventhub
 import processor
 from blobs import CONTAINER, WrongBytes, open_account, read_version
-from check_sessions import (Sessions, check_connections, check_deliveries, check_desired, check_methods, check_presence,
-                            check_reported, measure_waits)
+from check_sessions import (
+    Sessions,
+    check_connections,
+    check_deliveries,
+    check_desired,
+    check_methods,
+    check_presence,
+    check_reported,
+    measure_waits,
+)
 from check_storage import SHOWN, check_checkpoints, check_files, check_leases
 from history import OK, REFUSED, UNKNOWN, read
 from load_leases import read_checkpoint
@@ -28,16 +36,32 @@ def stored_events(hub):
 
     def on_batch(context, events):
         found[context.partition_id] += [
-            (event.sequence_number, event.system_properties[b"iothub-connection-device-id"].decode(), event.body_as_str())
-            for event in events]
+            (
+                event.sequence_number,
+                event.system_properties[b"iothub-connection-device-id"].decode(),
+                event.body_as_str(),
+            )
+            for event in events
+        ]
 
     client = eventhub.client(hub, retry_total=5)
-    thread = threading.Thread(target=lambda: client.receive_batch(
-        on_batch, max_batch_size=1000, max_wait_time=1, starting_position="-1", prefetch=3000,
-        on_error=lambda _, error: failures.append(error)), daemon=True)
+    thread = threading.Thread(
+        target=lambda: client.receive_batch(
+            on_batch,
+            max_batch_size=1000,
+            max_wait_time=1,
+            starting_position="-1",
+            prefetch=3000,
+            on_error=lambda _, error: failures.append(error),
+        ),
+        daemon=True,
+    )
     thread.start()
-    until(lambda: all(found[partition] and found[partition][-1][0] >= end for partition, end in ends.items()),
-          lambda: f"all events; there are {({p: len(e) for p, e in found.items()})} of {ends}; {failures[:3]}", limit=900)
+    until(
+        lambda: all(found[partition] and found[partition][-1][0] >= end for partition, end in ends.items()),
+        lambda: f"all events; there are { ({p: len(e) for p, e in found.items()}) } of {ends}; {failures[:3]}",
+        limit=900,
+    )
     client.close()
     thread.join(30)
     # After a lost connection, the SDK reads some events again.
@@ -89,10 +113,14 @@ def check_telemetry(requests, events):
         if early:
             problems.append(f"{device}: first copies are out of order: {early[:SHOWN]}")
         if not set(numbers) <= sent[device]:
-            problems.append(f"{device}: stored messages that were never sent: {sorted(set(numbers) - sent[device])[:SHOWN]}")
+            problems.append(
+                f"{device}: stored messages that were never sent: {sorted(set(numbers) - sent[device])[:SHOWN]}"
+            )
     return problems, {
-        "acknowledged": sum(map(len, acknowledged.values())), "stored": sum(map(len, stored.values())),
-        "distinct": sum(len(set(numbers)) for numbers in stored.values())}
+        "acknowledged": sum(map(len, acknowledged.values())),
+        "stored": sum(map(len, stored.values())),
+        "distinct": sum(len(set(numbers)) for numbers in stored.values()),
+    }
 
 
 def check_commands(hub, requests):
@@ -132,7 +160,9 @@ def read_storage(cluster, requests):
     end = max(request.get("end") or request["t"] for request in requests)
     account = open_account(cluster, retry_total=3)
     problems, results = [], []
-    for op, key in sorted({(one["op"], one["key"]) for one in requests if one["op"] in ("upload", "leased-checkpoint")}):
+    for op, key in sorted(
+        {(one["op"], one["key"]) for one in requests if one["op"] in ("upload", "leased-checkpoint")}
+    ):
         try:
             if op == "upload":
                 results.append(("download", key, read_version(account.get_blob_client(*key.split("/", 2)[1:]))))
@@ -141,9 +171,13 @@ def read_storage(cluster, requests):
         except (AzureError, WrongBytes) as error:
             problems.append(f"{key} cannot be read at the end: {error}")
     _, checkpoints = processor.state(cluster, CONTAINER)
-    results += [("last-checkpoint", partition, checkpoints.get(partition)) for partition in eventhub.last_numbers(cluster)]
-    return problems, [{"op": op, "key": key, "value": None, "t": end + 1, "end": end + 2, "outcome": OK, "result": result}
-                      for op, key, result in results]
+    results += [
+        ("last-checkpoint", partition, checkpoints.get(partition)) for partition in eventhub.last_numbers(cluster)
+    ]
+    return problems, [
+        {"op": op, "key": key, "value": None, "t": end + 1, "end": end + 2, "outcome": OK, "result": result}
+        for op, key, result in results
+    ]
 
 
 def check_order(directory):
@@ -151,8 +185,9 @@ def check_order(directory):
     done = subprocess.run([os.environ["IRONHUB_CHECKER"], str(directory)], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     result = json.loads(done.stdout)
-    return [f"{key} is not linearizable; see {directory}/{key.replace('/', '-')}.html"
-            for key in result["violations"]], result
+    return [
+        f"{key} is not linearizable; see {directory}/{key.replace('/', '-')}.html" for key in result["violations"]
+    ], result
 
 
 def count(requests):
@@ -172,7 +207,10 @@ def check_all(cluster, faults):
     requests = list(read(histories))
     counts, definite = count(requests)
     sessions, events = Sessions(requests, faults), stored_events(cluster)
-    problems, details = [], {"requests": counts, "definite": round(definite, 4), "waits": measure_waits(sessions, requests)}
+    problems, details = (
+        [],
+        {"requests": counts, "definite": round(definite, 4), "waits": measure_waits(sessions, requests)},
+    )
     if definite < 0.95:
         problems.append(f"only {definite:.1%} of the requests have a definite outcome")
     unreadable, last_reads = read_storage(cluster, requests)
@@ -180,12 +218,19 @@ def check_all(cluster, faults):
     requests += last_reads
     close_gaps(requests, events, sum(fault["kind"] == "restore" for fault in faults))
     for name, (found, detail) in {
-        "telemetry": check_telemetry(requests, events), "commands": check_commands(cluster, requests),
-        "consumers": check_consumers(requests), "linearizable": check_order(histories),
-        "connections": check_connections(sessions), "presence": check_presence(sessions, requests, events),
-        "reported": check_reported(sessions, requests), "desired": check_desired(sessions, requests),
-        "deliveries": check_deliveries(sessions, requests), "methods": check_methods(sessions, requests),
-        "files": check_files(requests), "checkpoints": check_checkpoints(requests), "leases": check_leases(requests),
+        "telemetry": check_telemetry(requests, events),
+        "commands": check_commands(cluster, requests),
+        "consumers": check_consumers(requests),
+        "linearizable": check_order(histories),
+        "connections": check_connections(sessions),
+        "presence": check_presence(sessions, requests, events),
+        "reported": check_reported(sessions, requests),
+        "desired": check_desired(sessions, requests),
+        "deliveries": check_deliveries(sessions, requests),
+        "methods": check_methods(sessions, requests),
+        "files": check_files(requests),
+        "checkpoints": check_checkpoints(requests),
+        "leases": check_leases(requests),
     }.items():
         problems += found
         details[name] = detail

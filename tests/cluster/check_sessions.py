@@ -44,9 +44,13 @@ class Sessions:
     def __init__(self, requests, faults):
         self.faults = faults
         self.connections = {
-            device: [Connection(first["value"], first["t"], second["t"], second["value"]) for first, second in pairwise(notes)
-                     if (first["op"], second["op"]) == ("connected", "disconnected")]
-            for device, notes in select(requests, "connected", "disconnected").items()}
+            device: [
+                Connection(first["value"], first["t"], second["t"], second["value"])
+                for first, second in pairwise(notes)
+                if (first["op"], second["op"]) == ("connected", "disconnected")
+            ]
+            for device, notes in select(requests, "connected", "disconnected").items()
+        }
         self.outages = defaultdict(list)
         for fault in faults:
             is_long = fault["whole"] - fault["start"] >= ISOLATION_SECONDS * SECOND
@@ -80,11 +84,22 @@ class Sessions:
 
 def check_connections(sessions):
     """A node that runs and has contact with the majority disconnects no device."""
-    closed = [(device, one) for device, connections in sessions.connections.items() for one in connections if one.closer == "hub"]
-    problems = [f"{device} was disconnected by node {one.node}, {sessions.describe(one.end)}"
-                for device, one in closed if not sessions.is_out(one.node, one.end, one.end)]
-    return shorten(problems), {"devices": len(sessions.connections), "closed_by_lost_nodes": len(closed) - len(problems),
-                               "closed_by_working_nodes": len(problems)}
+    closed = [
+        (device, one)
+        for device, connections in sessions.connections.items()
+        for one in connections
+        if one.closer == "hub"
+    ]
+    problems = [
+        f"{device} was disconnected by node {one.node}, {sessions.describe(one.end)}"
+        for device, one in closed
+        if not sessions.is_out(one.node, one.end, one.end)
+    ]
+    return shorten(problems), {
+        "devices": len(sessions.connections),
+        "closed_by_lost_nodes": len(closed) - len(problems),
+        "closed_by_working_nodes": len(problems),
+    }
 
 
 def time_disconnects(requests, events):
@@ -106,12 +121,21 @@ def check_presence(sessions, requests, events):
     """Events, twins, method calls and queries never show a device with a live connection as disconnected."""
     disconnects = list(time_disconnects(requests, events))
     claims = [("an event", *one) for one in disconnects]
-    claims += [("its twin", one["key"], one["t"], one["end"]) for one in requests
-               if one["op"] == "presence" and one["outcome"] == OK and one["result"] != "Connected"]
-    claims += [("a method call", one["key"], one["t"], one["end"]) for one in requests
-               if one["op"] == "method" and one["outcome"] == REFUSED and one["result"] == 404]
-    problems = [f"{device} is connected, but {source} says that it is not, {sessions.describe(start)}"
-                for source, device, start, end in claims if sessions.is_live(device, start, end)]
+    claims += [
+        ("its twin", one["key"], one["t"], one["end"])
+        for one in requests
+        if one["op"] == "presence" and one["outcome"] == OK and one["result"] != "Connected"
+    ]
+    claims += [
+        ("a method call", one["key"], one["t"], one["end"])
+        for one in requests
+        if one["op"] == "method" and one["outcome"] == REFUSED and one["result"] == 404
+    ]
+    problems = [
+        f"{device} is connected, but {source} says that it is not, {sessions.describe(start)}"
+        for source, device, start, end in claims
+        if sessions.is_live(device, start, end)
+    ]
     queries = [one for one in requests if one["op"] == "query" and one["outcome"] == OK]
     for query in queries:
         total, connected = sum(query["result"].values()), query["result"].get("Connected", 0)
@@ -136,8 +160,10 @@ def check_reported(sessions, requests):
                 is_restored = any(since < time < patch["t"] for time in restores)
                 if not version < patch["result"] <= (math.inf if is_restored else version + 1 + unknown):
                     cause = "applied twice" if patch["result"] > version else "lost or out of order"
-                    problems.append(f"{device}: a reported patch was {cause}: version {patch['result']} follows {version} and "
-                                    f"{unknown} unknown outcomes, {sessions.describe(patch['end'])}")
+                    problems.append(
+                        f"{device}: a reported patch was {cause}: version {patch['result']} follows {version} and "
+                        f"{unknown} unknown outcomes, {sessions.describe(patch['end'])}"
+                    )
                 version, unknown, since = patch["result"], 0, patch["t"]
                 acknowledged += 1
     return shorten(problems), {"acknowledged": acknowledged}
@@ -163,7 +189,9 @@ def check_deliveries(sessions, requests):
         for note in notes:
             message = device, note["value"]
             if message in last and sessions.is_live(device, last[message], note["t"]):
-                problems.append(f"{device}: message {note['value']} was delivered again, {sessions.describe(note['t'])}")
+                problems.append(
+                    f"{device}: message {note['value']} was delivered again, {sessions.describe(note['t'])}"
+                )
             last[message] = note["t"]
     return shorten(problems), {"messages": len(last)}
 
@@ -179,7 +207,9 @@ def check_methods(sessions, requests):
         runs[call] += 1
         if runs[call] > 1:
             problems.append(f"{call[0]}: method call {call[1]} ran twice, {sessions.describe(note['t'])}")
-        elif note["t"] - begun[call] > (METHOD_SECONDS + 1) * SECOND and any(start < begun[call] < end for start, end in pauses):
+        elif note["t"] - begun[call] > (METHOD_SECONDS + 1) * SECOND and any(
+            start < begun[call] < end for start, end in pauses
+        ):
             problems.append(f"{call[0]}: method call {call[1]} arrived late, {sessions.describe(note['t'])}")
     return shorten(problems), {"arrived": len(runs)}
 
@@ -199,4 +229,7 @@ def measure_waits(sessions, requests):
     kinds = defaultdict(list)
     for number, seconds in longest.items():
         kinds[sessions.faults[number]["kind"]].append(seconds)
-    return {kind: {"median": round(median(seconds), 2), "maximum": round(max(seconds), 2)} for kind, seconds in sorted(kinds.items())}
+    return {
+        kind: {"median": round(median(seconds), 2), "maximum": round(max(seconds), 2)}
+        for kind, seconds in sorted(kinds.items())
+    }

@@ -30,7 +30,10 @@ def find_stale_reads(writes, reads):
     reads = [read for read in reads if read["outcome"] == OK]
     # Each write has `by`, the time at which it had certainly taken effect.
     writes = [{"t": -math.inf, "by": -math.inf, "value": None}] + [
-        {**write, "by": write["end"] if write["outcome"] == OK else math.inf} for write in writes if write["outcome"] != REFUSED]
+        {**write, "by": write["end"] if write["outcome"] == OK else math.inf}
+        for write in writes
+        if write["outcome"] != REFUSED
+    ]
     by_value = defaultdict(list)
     for write in writes:
         by_value[write["value"]].append(write)
@@ -84,9 +87,15 @@ def check_files(requests):
                 doubt_until = (upload["end"] or upload["t"]) + LATE
             elif upload["outcome"] == OK and upload["value"]:
                 sizes.append(int(upload["value"].split("-")[1]))
-            elif upload["result"] == "InvalidBlockList" and upload["value"] in with_blocks and upload["t"] > doubt_until:
+            elif (
+                upload["result"] == "InvalidBlockList" and upload["value"] in with_blocks and upload["t"] > doubt_until
+            ):
                 problems.append(f"{key}: acknowledged blocks of version {upload['value']} are lost")
-    return problems[:SHOWN], {**count_acknowledged(requests, "upload", "block", "download"), "bytes": sum(sizes), "largest": max(sizes)}
+    return problems[:SHOWN], {
+        **count_acknowledged(requests, "upload", "block", "download"),
+        "bytes": sum(sizes),
+        "largest": max(sizes),
+    }
 
 
 def check_checkpoints(requests):
@@ -96,14 +105,21 @@ def check_checkpoints(requests):
         if newer is None:
             problems.append(f"partition {partition}: checkpoint {read['result']} was never written")
         elif read["op"] == "resume":
-            problems.append(f"partition {partition}: a processor repeats work: it continued after event {read['result']}, "
-                            f"but the checkpoint was {newer['value']}")
+            problems.append(
+                f"partition {partition}: a processor repeats work: it continued after event {read['result']}, "
+                f"but the checkpoint was {newer['value']}"
+            )
         else:
             problems.append(f"partition {partition}: checkpoint {newer['value']} is lost; the hub has {read['result']}")
     for key, read, newer in compare(requests, "leased-checkpoint", "read-checkpoint"):
-        problems.append(f"{key}: checkpoint {newer['value']} is lost; the hub has {read['result']}" if newer
-                        else f"{key}: checkpoint {read['result']} was refused or never written")
-    return problems[:SHOWN], count_acknowledged(requests, "checkpoint", "resume", "leased-checkpoint", "read-checkpoint")
+        problems.append(
+            f"{key}: checkpoint {newer['value']} is lost; the hub has {read['result']}"
+            if newer
+            else f"{key}: checkpoint {read['result']} was refused or never written"
+        )
+    return problems[:SHOWN], count_acknowledged(
+        requests, "checkpoint", "resume", "leased-checkpoint", "read-checkpoint"
+    )
 
 
 def find_tenures(requests):
@@ -116,7 +132,9 @@ def find_tenures(requests):
         accepted = [one for one in own if one["outcome"] == OK and one["op"] != "release"]
         if accepted and accepted[0]["op"] == "acquire":
             # A second less, because the hub's clock for leases advances in steps.
-            promised = max(one["t"] for one in accepted if one["op"] != "leased-checkpoint") + (LEASE_SECONDS - 1) * SECOND
+            promised = (
+                max(one["t"] for one in accepted if one["op"] != "leased-checkpoint") + (LEASE_SECONDS - 1) * SECOND
+            )
             released = min((one["t"] for one in own if one["op"] == "release"), default=math.inf)
             # The hub must refuse the id of a lease as soon as another worker has acquired one.
             start = accepted[0]["end"]
@@ -129,6 +147,9 @@ def check_leases(requests):
     problems = []
     for key, found in select(requests, "acquire", "renew", "release", "leased-checkpoint").items():
         tenures = find_tenures(found)
-        problems += [f"{key} had two owners: {first} and {second}"
-                     for (_, end, first), (start, _, second) in zip(tenures, tenures[1:], strict=False) if start < end]
+        problems += [
+            f"{key} had two owners: {first} and {second}"
+            for (_, end, first), (start, _, second) in zip(tenures, tenures[1:], strict=False)
+            if start < end
+        ]
     return problems[:SHOWN], count_acknowledged(requests, "acquire", "renew", "release")

@@ -20,16 +20,25 @@ DEVICES = {
     FLEET: {"fleet_idle_": 952, "fleet_busy_": 36, "fleet_roaming_": 12},
     "load_plain.py": {"mqtt_send_": 40, "amqp_send_": 25, "amqp-ws_send_": 15, "http_send_": 30},
     "load_paho.py": {"paho_send_": 20, "paho-ws_send_": 20, "paho_listen_": 60, "paho-ws_listen_": 40},
-    "load_node.mjs": {"node_mqtt_send_": 10, "node_mqtt-ws_send_": 8, "node_amqp_send_": 10, "node_amqp-ws_send_": 8,
-                      "node_http_send_": 6},
+    "load_node.mjs": {
+        "node_mqtt_send_": 10,
+        "node_mqtt-ws_send_": 8,
+        "node_amqp_send_": 10,
+        "node_amqp-ws_send_": 8,
+        "node_http_send_": 6,
+    },
     "load_python.py": {"python_mqtt_send_": 2, "python_ws_send_": 2},
     "load_services.py": {"twin_": 6},
     "load_consumers.py": {},
     "load_files.py": {"uploader_": 2},
     "load_leases.py": {},
 }
-DISCONNECTS = route("disconnects", "DeviceConnectionStateEvents", "events",
-                    condition="opType = 'deviceDisconnected' AND STARTS_WITH(deviceId, 'fleet_')")
+DISCONNECTS = route(
+    "disconnects",
+    "DeviceConnectionStateEvents",
+    "events",
+    condition="opType = 'deviceDisconnected' AND STARTS_WITH(deviceId, 'fleet_')",
+)
 
 
 class Clients:
@@ -43,8 +52,12 @@ class Clients:
         self.histories.mkdir(exist_ok=True)
         self.run = run
         self.largest_file = largest_file
-        self.names = {program: [f"{kind}{number}" for kind, count in kinds.items()
-                                for number in range(max(1, round(count * scale)))] for program, kinds in DEVICES.items()}
+        self.names = {
+            program: [
+                f"{kind}{number}" for kind, count in kinds.items() for number in range(max(1, round(count * scale)))
+            ]
+            for program, kinds in DEVICES.items()
+        }
         # The service of the Python SDK sends commands to the listening devices.
         self.names["load_python.py"] += [name for name in self.names["load_paho.py"] if "_listen_" in name]
         self.processes = {}
@@ -72,13 +85,25 @@ class Clients:
         environment = {**os.environ, "IRONHUB_TEST_LIMIT": "15", "NODE_EXTRA_CA_CERTS": self.cluster.ca}
         for program, names in self.names.items():
             command = [f"{os.environ['IRONHUB_SDK']}/node/node"] if program.endswith(".mjs") else [sys.executable]
-            settings = {"directory": str(self.directory), "devices": names, "run": self.run, "base": self.base,
-                        "addresses": list(self.cluster.network.addresses.values()), "largest_file": self.largest_file,
-                        "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl")}
+            settings = {
+                "directory": str(self.directory),
+                "devices": names,
+                "run": self.run,
+                "base": self.base,
+                "addresses": list(self.cluster.network.addresses.values()),
+                "largest_file": self.largest_file,
+                "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl"),
+            }
             with open(self.directory / f"{program}.log", "ab") as log:
                 self.processes[program] = subprocess.Popen(
-                    [*command, str(HERE / program), json.dumps(settings)], stdin=subprocess.PIPE, stderr=log,
-                    stdout=subprocess.PIPE if program == FLEET else log, bufsize=0, env=environment, cwd=SDK)
+                    [*command, str(HERE / program), json.dumps(settings)],
+                    stdin=subprocess.PIPE,
+                    stderr=log,
+                    stdout=subprocess.PIPE if program == FLEET else log,
+                    bufsize=0,
+                    env=environment,
+                    cwd=SDK,
+                )
         # Each fault ends with a roll call of the fleet. On a busy machine, its one thread would otherwise double the campaign's time.
         with contextlib.suppress(PermissionError):
             os.setpriority(os.PRIO_PROCESS, self.processes[FLEET].pid, -12)
@@ -97,7 +122,8 @@ class Clients:
         """Fails if a program of the load has ended."""
         for program, process in self.processes.items():
             assert process.poll() is None, (
-                f"{program} ended with {process.returncode}; see {self.directory / program}.log")
+                f"{program} ended with {process.returncode}; see {self.directory / program}.log"
+            )
 
     def stop(self):
         """Lets all programs finish their requests."""

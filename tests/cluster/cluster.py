@@ -25,8 +25,9 @@ class Cluster(HubFiles):
         self.data.mkdir(exist_ok=True)
         self.network = Network(count)
         token = write_token(self.directory)
-        self.machines = [Machine(number, self.network, self.directory, token, *flags, **options)
-                         for number in range(1, count + 1)]
+        self.machines = [
+            Machine(number, self.network, self.directory, token, *flags, **options) for number in range(1, count + 1)
+        ]
         self.balancer = Balancer(self.directory, self.network.addresses.values())
 
     def __enter__(self):
@@ -72,8 +73,10 @@ class Cluster(HubFiles):
 
     def leader(self, partition=0):
         """Returns the machine that leads a partition, by default the system partition."""
-        return until(lambda: dict(enumerate(self.leaders())).get(partition),
-                     lambda: f"a leader of partition {partition}\n{self.tail()}")
+        return until(
+            lambda: dict(enumerate(self.leaders())).get(partition),
+            lambda: f"a leader of partition {partition}\n{self.tail()}",
+        )
 
     def follower(self, skip=0, partition=0):
         """Returns a machine that does not lead this partition. It may lead others."""
@@ -114,17 +117,33 @@ class Cluster(HubFiles):
             if not status:
                 found.append(f"node {machine.number} has no status")
                 continue
-            found += [f"node {machine.number} sees node {node['id']} as {node['state']}"
-                      for node in status["nodes"] if node["state"] != "up"]
-            found += [f"node {machine.number} sees that node {node['id']} cannot reach {node['unreachable']}"
-                      for node in status["nodes"] if node.get("unreachable")]
-            found += [f"node {machine.number} sees that node {node['id']} has {node[kind]} {kind.replace('_', ' ')}"
-                      for node in status["nodes"] for kind in ("missing_files", "lost_files") if node.get(kind)]
-            found += [f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
-                      f"{one['replicas']}, learners {one['learners']}" for one in status["partitions"]
-                      if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]]
-            found += [f"node {machine.number}: partition {one['id']} is changing its replicas"
-                      for one in status["partitions"] if one["changing"]]
+            found += [
+                f"node {machine.number} sees node {node['id']} as {node['state']}"
+                for node in status["nodes"]
+                if node["state"] != "up"
+            ]
+            found += [
+                f"node {machine.number} sees that node {node['id']} cannot reach {node['unreachable']}"
+                for node in status["nodes"]
+                if node.get("unreachable")
+            ]
+            found += [
+                f"node {machine.number} sees that node {node['id']} has {node[kind]} {kind.replace('_', ' ')}"
+                for node in status["nodes"]
+                for kind in ("missing_files", "lost_files")
+                if node.get(kind)
+            ]
+            found += [
+                f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
+                f"{one['replicas']}, learners {one['learners']}"
+                for one in status["partitions"]
+                if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]
+            ]
+            found += [
+                f"node {machine.number}: partition {one['id']} is changing its replicas"
+                for one in status["partitions"]
+                if one["changing"]
+            ]
             views.add(json.dumps([(one["id"], one["leader"]) for one in status["partitions"]]))
         if len(views) > 1:
             found.append("the nodes disagree about the leaders")
@@ -139,7 +158,9 @@ class Cluster(HubFiles):
         def is_whole():
             for machine in self.machines:
                 if machine.process is not None and not machine.alive():
-                    raise AssertionError(f"{after}: node {machine.number} ended with {machine.process.returncode}\n{machine.tail()}")
+                    raise AssertionError(
+                        f"{after}: node {machine.number} ended with {machine.process.returncode}\n{machine.tail()}"
+                    )
             return not self.problems()
 
         until(is_whole, lambda: f"the cluster is whole after: {after}\n" + "\n".join(self.problems()[:20]), limit)
@@ -156,10 +177,18 @@ class Cluster(HubFiles):
         partition 0."""
         admin = f"{(machine or self.leader()).address}:9600"
         done = subprocess.run(
-            [os.environ["IRONHUB_BIN"], *map(str, arguments)], capture_output=True, text=True, timeout=limit,
-            env={**os.environ, "IRONHUB_DATA_DIR": str(self.data), "IRONHUB_ADMIN": admin}, cwd=self.directory, check=False)
+            [os.environ["IRONHUB_BIN"], *map(str, arguments)],
+            capture_output=True,
+            text=True,
+            timeout=limit,
+            env={**os.environ, "IRONHUB_DATA_DIR": str(self.data), "IRONHUB_ADMIN": admin},
+            cwd=self.directory,
+            check=False,
+        )
         if check:
-            assert done.returncode == 0, f"ironhub {' '.join(map(str, arguments))}: {done.returncode}\n{done.stderr}{done.stdout}"
+            assert done.returncode == 0, (
+                f"ironhub {' '.join(map(str, arguments))}: {done.returncode}\n{done.stderr}{done.stdout}"
+            )
         return done
 
     def verify(self, check=True, limit=120):
@@ -167,5 +196,6 @@ class Cluster(HubFiles):
         return self.command("cluster", "verify", "--json", check=check, limit=limit)
 
     def tail(self, lines=30):
-        return "\n".join(f"-- node {machine.number} --\n{machine.tail(lines)}" for machine in self.machines
-                         if machine.log.exists())
+        return "\n".join(
+            f"-- node {machine.number} --\n{machine.tail(lines)}" for machine in self.machines if machine.log.exists()
+        )

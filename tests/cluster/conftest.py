@@ -22,7 +22,9 @@ def campaign(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def shared_cluster(tmp_path_factory):
-    with Cluster(tmp_path_factory.mktemp("cluster"), "--hub-partitions", "4", "--cluster-isolation-seconds", "5") as cluster:
+    with Cluster(
+        tmp_path_factory.mktemp("cluster"), "--hub-partitions", "4", "--cluster-isolation-seconds", "5"
+    ) as cluster:
         yield cluster
 
 

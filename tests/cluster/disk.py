@@ -41,8 +41,11 @@ class Disk:
 
     def unmount(self):
         # The kernel releases the files of a killed process a moment after its end.
-        until(lambda: subprocess.run(["umount", self.place], capture_output=True, check=False).returncode == 0,
-              f"{self.place} can be unmounted", limit=30)
+        until(
+            lambda: subprocess.run(["umount", self.place], capture_output=True, check=False).returncode == 0,
+            f"{self.place} can be unmounted",
+            limit=30,
+        )
         # A mount that reuses the device would return the file system that was shut down.
         until(lambda: not self.loop_devices(), f"{self.image} is released", limit=30)
 

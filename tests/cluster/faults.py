@@ -51,7 +51,11 @@ def until_served(clients, _machine, description):
 
 def choose(cluster, random):
     """Returns the leader of a random partition, or one time in five any node."""
-    return random.choice(cluster.machines) if random.random() < 1 / 5 else cluster.leader(random.randrange(len(cluster.leaders())))
+    return (
+        random.choice(cluster.machines)
+        if random.random() < 1 / 5
+        else cluster.leader(random.randrange(len(cluster.leaders())))
+    )
 
 
 @fault("kill", "kill -9 of a node", 0.2, 12, outage=NODE, recovery=until_replaced, weight=6)
@@ -79,8 +83,10 @@ def transfer(cluster, machine, random):
     partition = random.randrange(max(1, len(cluster.leaders()) // 3))
     target = random.choice(cluster.others(cluster.leader(partition)))
     # A node that has not caught up yet is refused.
-    until(lambda: cluster.command("partition", "transfer", partition, "--to", target.number, check=False).returncode == 0,
-          f"a transfer of partition {partition} to node {target.number}")
+    until(
+        lambda: cluster.command("partition", "transfer", partition, "--to", target.number, check=False).returncode == 0,
+        f"a transfer of partition {partition} to node {target.number}",
+    )
     return f"transfer of partition {partition} to node {target.number}"
 
 
@@ -101,7 +107,9 @@ def cut_link(cluster, machine, random):
     return f"the link between nodes {first} and {second} is cut"
 
 
-fault("link", "two nodes reach only the third, until all devices are served again", 0, 12, recovery=until_served, weight=4)(cut_link)
+fault(
+    "link", "two nodes reach only the third, until all devices are served again", 0, 12, recovery=until_served, weight=4
+)(cut_link)
 fault("link-brief", "two nodes reach only the third for a moment", 0.7, 2.5, weight=12)(cut_link)
 
 
@@ -112,21 +120,37 @@ def link_reset(cluster, machine, random):
     return f"the connections between nodes {machine.number} and {other.number} are reset"
 
 
-@fault("pause", "a node stands still, with open connections", 0.2, 13, outage=CONTACT, recovery=until_replaced, weight=5)
+@fault(
+    "pause", "a node stands still, with open connections", 0.2, 13, outage=CONTACT, recovery=until_replaced, weight=5
+)
 def pause(cluster, machine, random):
     machine.pause()
     return f"node {machine.number} stands still"
 
 
-@fault("partition", "a node is cut from the other nodes, but not from its clients",
-       0.2, 13, outage=CONTACT, recovery=until_replaced, weight=4)
+@fault(
+    "partition",
+    "a node is cut from the other nodes, but not from its clients",
+    0.2,
+    13,
+    outage=CONTACT,
+    recovery=until_replaced,
+    weight=4,
+)
 def partition(cluster, machine, random):
     cluster.network.isolate(machine.number)
     return f"node {machine.number} is cut from the other nodes, but not from its clients"
 
 
-@fault("one-way", "a node receives nothing from the other nodes, or they receive nothing from it",
-       0.2, 13, outage=CONTACT, recovery=until_replaced, weight=3)
+@fault(
+    "one-way",
+    "a node receives nothing from the other nodes, or they receive nothing from it",
+    0.2,
+    13,
+    outage=CONTACT,
+    recovery=until_replaced,
+    weight=3,
+)
 def one_way(cluster, machine, random):
     sends = random.random() < 0.5
     for other in cluster.others(machine):
@@ -154,8 +178,15 @@ def loss(cluster, machine, random):
     return f"node {machine.number} loses {share:.0%} of its packets"
 
 
-@fault("mtu", "large packets are lost between a node and the others, in one direction or in both",
-       0.2, 13, outage=CONTACT, recovery=until_replaced, weight=2)
+@fault(
+    "mtu",
+    "large packets are lost between a node and the others, in one direction or in both",
+    0.2,
+    13,
+    outage=CONTACT,
+    recovery=until_replaced,
+    weight=2,
+)
 def mtu(cluster, machine, random):
     directions = random.choice([["from"], ["to"], ["from", "to"]])
     for other in cluster.others(machine):
@@ -165,7 +196,10 @@ def mtu(cluster, machine, random):
             cluster.network.lose_large_packets(other.number, machine.number)
     witness = cluster.others(machine)[0]
     link = f"the link from node {witness.number} to node {machine.number} loses large packets"
-    until(lambda: link in cluster.command("cluster", "status", machine=witness, check=False).stderr, f"the status says: {link}")
+    until(
+        lambda: link in cluster.command("cluster", "status", machine=witness, check=False).stderr,
+        f"the status says: {link}",
+    )
     return f"large packets {' and '.join(directions)} node {machine.number} are lost"
 
 
@@ -180,8 +214,15 @@ def new_addresses(cluster, machine, random):
     return f"nodes {[one.number for one in machines]} start with the addresses {', '.join(one.advertised for one in machines)}"
 
 
-@fault("power-cut", "kill -9 of a node, and loss of all data that was not synced",
-       0.2, 5, outage=NODE, recovery=until_replaced, weight=2)
+@fault(
+    "power-cut",
+    "kill -9 of a node, and loss of all data that was not synced",
+    0.2,
+    5,
+    outage=NODE,
+    recovery=until_replaced,
+    weight=2,
+)
 def power_cut(cluster, machine, random):
     machine.cut_power()
     return f"power cut of node {machine.number}"
@@ -312,8 +353,13 @@ def clock_days(cluster, machine, random):
     return f"the clock of node {machine.number} jumps by {seconds} s"
 
 
-@fault("changed-replicas", "all nodes are killed when the replicas of a new disk are complete; one returns late, or with an empty disk",
-       1, 5, outage=HUB)
+@fault(
+    "changed-replicas",
+    "all nodes are killed when the replicas of a new disk are complete; one returns late, or with an empty disk",
+    1,
+    5,
+    outage=HUB,
+)
 def changed_replicas(cluster, machine, random):
     last = random.choice(cluster.others(machine))
     machine.lose_disk()

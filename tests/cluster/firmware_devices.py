@@ -62,7 +62,8 @@ class Devices:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVE_BUFFER_BYTES)
             await asyncio.get_running_loop().sock_connect(connection, (address, 443))
             reader, writer = await asyncio.open_connection(
-                sock=connection, ssl=self.context, server_hostname="localhost", ssl_handshake_timeout=SILENT_SECONDS)
+                sock=connection, ssl=self.context, server_hostname="localhost", ssl_handshake_timeout=SILENT_SECONDS
+            )
         try:
             writer.write(f"GET {self.url.path}?{self.url.query} HTTP/1.1\r\nHost: {self.url.netloc}\r\n\r\n".encode())
             self.throttle()
@@ -98,11 +99,17 @@ class Devices:
         self.start = time.monotonic()
         self.start_cpu = time.process_time()
         addresses = self.settings["addresses"]
-        done = await asyncio.gather(*(self.run_device(addresses[number % len(addresses)])
-                                      for number in range(self.settings["devices"])))
-        return {"complete": sum(done), "refused": self.refused, "failed": self.failed, "most_at_once": self.most_running,
-                "client_cores": round(self.cpu_seconds() / (time.monotonic() - self.start), 2),
-                "limited_by": "cgroup" if self.settings["cgroup"] else "pauses"}
+        done = await asyncio.gather(
+            *(self.run_device(addresses[number % len(addresses)]) for number in range(self.settings["devices"]))
+        )
+        return {
+            "complete": sum(done),
+            "refused": self.refused,
+            "failed": self.failed,
+            "most_at_once": self.most_running,
+            "client_cores": round(self.cpu_seconds() / (time.monotonic() - self.start), 2),
+            "limited_by": "cgroup" if self.settings["cgroup"] else "pauses",
+        }
 
 
 def main():

@@ -31,9 +31,14 @@ def enter(command):
         fail(f"no program at {program}; build it with: cargo build --release -p ironhub")
     packages = run_setup(SDK / "setup")
     environment = {
-        **os.environ, "IRONHUB_BIN": str(Path(program).resolve()), "IRONHUB_SDK": packages,
-        "IRONHUB_CHECKER": run_setup(HERE / "checker" / "setup"), "IRONHUB_CLUSTER_NAMESPACE": "1",
-        "PYTHONDONTWRITEBYTECODE": "1", "PYTHONPATH": ":".join([str(HERE), *CLIENTS])}
+        **os.environ,
+        "IRONHUB_BIN": str(Path(program).resolve()),
+        "IRONHUB_SDK": packages,
+        "IRONHUB_CHECKER": run_setup(HERE / "checker" / "setup"),
+        "IRONHUB_CLUSTER_NAMESPACE": "1",
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "PYTHONPATH": ":".join([str(HERE), *CLIENTS]),
+    }
     namespaces = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
     os.execvpe("unshare", [*namespaces, f"{packages}/venv/bin/python", *command], environment)
 

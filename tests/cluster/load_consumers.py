@@ -57,11 +57,22 @@ class Processor:
 
     def run(self):
         client = EventHubConsumerClient.from_connection_string(
-            self.load.events, consumer_group="$Default", connection_verify=self.load.ca, checkpoint_store=self.store,
-            transport_type=TransportType.Amqp, load_balancing_interval=3, partition_ownership_expiration_interval=15)
+            self.load.events,
+            consumer_group="$Default",
+            connection_verify=self.load.ca,
+            checkpoint_store=self.store,
+            transport_type=TransportType.Amqp,
+            load_balancing_interval=3,
+            partition_ownership_expiration_interval=15,
+        )
         threading.Timer(random.uniform(*LIFE_SECONDS), client.close).start()
-        client.receive(on_event=self.on_event, on_partition_initialize=self.on_claim, on_partition_close=self.on_close,
-                       on_error=lambda *_: None, starting_position="-1")
+        client.receive(
+            on_event=self.on_event,
+            on_partition_initialize=self.on_claim,
+            on_partition_close=self.on_close,
+            on_error=lambda *_: None,
+            starting_position="-1",
+        )
 
 
 def run_processors(load):

@@ -75,8 +75,13 @@ class Writer:
     def download_any(self):
         """Downloads a file that another writer may be changing, from a node that may be cut from the others."""
         container, name = random.choice(self.known)
-        self.load.record("download", f"file/{container}/{name}", None, read_version,
-                         random.choice(self.nodes).get_blob_client(container, name))
+        self.load.record(
+            "download",
+            f"file/{container}/{name}",
+            None,
+            read_version,
+            random.choice(self.nodes).get_blob_client(container, name),
+        )
 
     def upload(self, blob, key, version, content):
         random.choice([self.put_blob, self.put_blocks])(blob, key, version, content)
@@ -87,7 +92,9 @@ class Writer:
     def put_blocks(self, blob, key, version, content):
         """Sends each block to another node. Blocks wait for the end of a fault, so that an upload can span a failover."""
         step = max(1, math.ceil(len(content) / random.randint(2, 6)))
-        blocks = {f"{version}-{start}".ljust(40): content[start:start + step] for start in range(0, len(content), step)}
+        blocks = {
+            f"{version}-{start}".ljust(40): content[start : start + step] for start in range(0, len(content), step)
+        }
         nodes = itertools.cycle(random.sample(self.nodes, len(self.nodes)))
         for block_id, data in blocks.items():
             while not self.load.record("block", key, version, put_block, next(nodes), blob, block_id, data):
@@ -108,7 +115,8 @@ class DeviceWriter(Writer):
     def __init__(self, load, numbers, device):
         super().__init__(load, numbers, device.id)
         self.device = IoTHubDeviceClient.create_from_connection_string(
-            device.connection_string, server_verification_cert=Path(load.ca).read_text(encoding="ascii"))
+            device.connection_string, server_verification_cert=Path(load.ca).read_text(encoding="ascii")
+        )
 
     def find_container(self):
         while not (info := self.call(self.device.get_storage_info_for_blob, "0")):
@@ -124,8 +132,11 @@ class DeviceWriter(Writer):
     def upload(self, blob, key, version, content):
         if info := self.call(self.device.get_storage_info_for_blob, blob.blob_name.removeprefix(f"{self.prefix}/")):
             target = BlobClient.from_blob_url(
-                uploads.url(info), max_single_put_size=256 * KIB, max_block_size=256 * KIB,
-                **client_options(self.load, BALANCER, TIMEOUT))
+                uploads.url(info),
+                max_single_put_size=256 * KIB,
+                max_block_size=256 * KIB,
+                **client_options(self.load, BALANCER, TIMEOUT),
+            )
             with target:
                 done = self.load.record("upload", key, version, put_blob, target, version, content)
             self.call(self.device.notify_blob_upload_status, info["correlationId"], done, 200 if done else 500, "")

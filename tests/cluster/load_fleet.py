@@ -77,8 +77,11 @@ class Node:
         client = None
         try:
             async with asyncio.timeout(seconds):
-                client = Connection(*await asyncio.open_connection(
-                    self.address, 8883, ssl=self.context, server_hostname=device.hub.hostname))
+                client = Connection(
+                    *await asyncio.open_connection(
+                        self.address, 8883, ssl=self.context, server_hostname=device.hub.hostname
+                    )
+                )
                 client.on_publish = lambda topic, payload, *_: on_publish(client, topic, payload)
                 client.send_connect(device.id, device.user, device.token(expiry=EXPIRY), clean=False, keep_alive=1200)
                 if await client.return_code() == 0:
@@ -239,7 +242,7 @@ class RoamingDevice(BusyDevice):
 
     def __init__(self, load, device, node, nodes):
         super().__init__(load, device, node)
-        self.nodes = itertools.cycle(nodes[node.number:] + nodes[:node.number])
+        self.nodes = itertools.cycle(nodes[node.number :] + nodes[: node.number])
 
     async def connect(self):
         self.node = next(self.nodes)
@@ -282,8 +285,15 @@ class Service:
     async def desire(self, value):
         # Only the first patch has this property, so that a device can tell a patch from the complete section.
         patch = {"value": value} if self.desired_version else {"complete": True}
-        version = await self.request("desire", value, lambda answer: answer.json["properties"]["desired"]["$version"],
-                                     "PATCH", self.twin, {"properties": {"desired": patch}}, If_Match='"*"')
+        version = await self.request(
+            "desire",
+            value,
+            lambda answer: answer.json["properties"]["desired"]["$version"],
+            "PATCH",
+            self.twin,
+            {"properties": {"desired": patch}},
+            If_Match='"*"',
+        )
         self.desired_version = version or self.desired_version
 
     async def command(self, value):
@@ -305,9 +315,16 @@ async def count_devices(load):
     while True:
         await rest(2)
         await caller.connect()
-        await record(caller, "query", "fleet", len(load.devices),
-                     lambda answer: {row["connectionState"]: row["devices"] for row in answer.json},
-                     "POST", "/devices/query", {"query": COUNT})
+        await record(
+            caller,
+            "query",
+            "fleet",
+            len(load.devices),
+            lambda answer: {row["connectionState"]: row["devices"] for row in answer.json},
+            "POST",
+            "/devices/query",
+            {"query": COUNT},
+        )
 
 
 async def call_rolls(load, devices):
@@ -317,7 +334,9 @@ async def call_rolls(load, devices):
         await asyncio.gather(*done)
         for answer in missing:
             answer.cancel()
-        print(json.dumps(sorted(f"{answers[one].id} on node {answers[one].node.number}" for one in missing)), flush=True)
+        print(
+            json.dumps(sorted(f"{answers[one].id} on node {answers[one].node.number}" for one in missing)), flush=True
+        )
     for device in devices:
         device.leave()
     os._exit(0)
@@ -329,8 +348,10 @@ async def main():
     load = Load()
     nodes = [Node(load, number, address) for number, address in enumerate(load.addresses, 1)]
     kinds = {"idle": IdleDevice, "busy": BusyDevice, "roaming": lambda *arguments: RoamingDevice(*arguments, nodes)}
-    devices = [kinds[name.split("_")[1]](load, device, node)
-               for (name, device), node in zip(load.devices.items(), itertools.cycle(nodes))]
+    devices = [
+        kinds[name.split("_")[1]](load, device, node)
+        for (name, device), node in zip(load.devices.items(), itertools.cycle(nodes))
+    ]
     await asyncio.gather(call_rolls(load, devices), count_devices(load), *(device.run() for device in devices))
 
 

@@ -23,7 +23,8 @@ class PahoDevice:
         self.due = time.monotonic() + delay
         websocket = name.startswith("paho-ws")
         self.client = paho.Client(
-            device.id, clean_session=False, protocol=paho.MQTTv311, transport="websockets" if websocket else "tcp")
+            device.id, clean_session=False, protocol=paho.MQTTv311, transport="websockets" if websocket else "tcp"
+        )
         if websocket:
             self.client.ws_set_options(path="/$iothub/websocket")
         self.client.tls_set(device.hub.ca)
@@ -60,8 +61,10 @@ class PahoDevice:
 
 def main():
     load = Load()
-    devices = [PahoDevice(load, name, device, INTERVAL * place / len(load.devices))
-               for place, (name, device) in enumerate(load.devices.items())]
+    devices = [
+        PahoDevice(load, name, device, INTERVAL * place / len(load.devices))
+        for place, (name, device) in enumerate(load.devices.items())
+    ]
     while not load.ended.wait(0.05):
         for device in devices:
             device.step()

@@ -93,8 +93,12 @@ class HttpSender:
 
     async def post(self, number):
         body = str(number).encode()
-        self.client.head("POST", target(self.device, "messages/events", API), Content_Length=len(body),
-                         Authorization=self.device.token())
+        self.client.head(
+            "POST",
+            target(self.device, "messages/events", API),
+            Content_Length=len(body),
+            Authorization=self.device.token(),
+        )
         self.client.send(body)
         answer = await self.client.answer()
         if answer is None or answer.status != 204:

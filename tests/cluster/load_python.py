@@ -26,7 +26,8 @@ def run_device(load, name, device):
         while True:
             try:
                 client = client or IoTHubDeviceClient.create_from_connection_string(
-                    device.connection_string, server_verification_cert=authority, websockets="_ws_" in name)
+                    device.connection_string, server_verification_cert=authority, websockets="_ws_" in name
+                )
                 client.send_message(str(number))
                 break
             except Exception:  # noqa: BLE001 - the SDK has many errors for a lost connection
@@ -56,8 +57,9 @@ def run_service(load, receivers):
 def main():
     load = Load()
     senders = {name: device for name, device in load.devices.items() if name.startswith("python")}
-    threads = [threading.Thread(target=run_device, args=(load, name, device), daemon=True)
-               for name, device in senders.items()]
+    threads = [
+        threading.Thread(target=run_device, args=(load, name, device), daemon=True) for name, device in senders.items()
+    ]
     receivers = [device.id for name, device in load.devices.items() if name not in senders]
     threads.append(threading.Thread(target=run_service, args=(load, receivers), daemon=True))
     for thread in threads:

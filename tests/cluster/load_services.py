@@ -27,7 +27,8 @@ class Caller:
         self.load = load
         parts = sas.parse(load.service)
         self.token = token or sas.token(
-            load.hostname, parts["SharedAccessKey"], parts["SharedAccessKeyName"], expiry=2_000_000_000)
+            load.hostname, parts["SharedAccessKey"], parts["SharedAccessKeyName"], expiry=2_000_000_000
+        )
         self.http = None
 
     async def connect(self):
@@ -96,12 +97,27 @@ async def use_twin(load, device, key, values):
         name = key.name
         if random.random() < 0.5:
             value = next(values)
-            await caller.record(key, name, "write", value, lambda _: None, "PATCH", path,
-                                {"properties": {"desired": {property_of(name): value}}}, If_Match='"*"')
+            await caller.record(
+                key,
+                name,
+                "write",
+                value,
+                lambda _: None,
+                "PATCH",
+                path,
+                {"properties": {"desired": {property_of(name): value}}},
+                If_Match='"*"',
+            )
         else:
             await caller.record(
-                key, name, "read", None,
-                lambda answer, name=name: answer.json["properties"]["desired"].get(property_of(name)), "GET", path)
+                key,
+                name,
+                "read",
+                None,
+                lambda answer, name=name: answer.json["properties"]["desired"].get(property_of(name)),
+                "GET",
+                path,
+            )
 
 
 def property_of(name):
@@ -148,9 +164,13 @@ async def use_entry(load, key, values):
         elif op == "update":
             await caller.record(key, name, op, value, found, "PUT", path, body, If_Match='"*"')
         elif op == "delete":
-            await caller.record(key, name, op, None, lambda answer: answer.status != 404, "DELETE", path, If_Match='"*"')
+            await caller.record(
+                key, name, op, None, lambda answer: answer.status != 404, "DELETE", path, If_Match='"*"'
+            )
         else:
-            await caller.record(key, name, op, None, lambda answer: found(answer) and answer.json["statusReason"], "GET", path)
+            await caller.record(
+                key, name, op, None, lambda answer: found(answer) and answer.json["statusReason"], "GET", path
+            )
 
 
 def found(answer):
@@ -175,26 +195,32 @@ async def use_queue(load, key, values):
         def current(name=name):
             return key.name == name and not load.ended.is_set()
 
-        await asyncio.gather(send_commands(load, service, key, name, path, values, current),
-                             receive_commands(load, device, key, name, path, current))
+        await asyncio.gather(
+            send_commands(load, service, key, name, path, values, current),
+            receive_commands(load, device, key, name, path, current),
+        )
 
 
 async def send_commands(load, service, key, name, path, values, current):
     while current():
         value = str(next(values))
-        await service.record(key, name, "send", value, lambda _: None, "POST", f"{path}/messages/deviceBound",
-                             value.encode())
+        await service.record(
+            key, name, "send", value, lambda _: None, "POST", f"{path}/messages/deviceBound", value.encode()
+        )
         await load.pause(INTERVAL)
         if current() and random.random() < 0.2:
-            await service.record(key, name, "count", None, lambda answer: answer.json["cloudToDeviceMessageCount"], "GET", path)
+            await service.record(
+                key, name, "count", None, lambda answer: answer.json["cloudToDeviceMessageCount"], "GET", path
+            )
 
 
 async def receive_commands(load, device, key, name, path, current):
     path += "/messages/deviceBound"
     while current():
         await load.pause(INTERVAL)
-        answer = await device.record(key, name, "receive", None, lambda one: one.body.decode() if one.status == 200 else None,
-                                     "GET", path)
+        answer = await device.record(
+            key, name, "receive", None, lambda one: one.body.decode() if one.status == 200 else None, "GET", path
+        )
         if answer is not None and answer.status == 200:
             lock = answer.headers["etag"].strip('"')
             await device.record(key, name, "complete", answer.body.decode(), lambda _: None, "DELETE", f"{path}/{lock}")
@@ -206,8 +232,11 @@ def main():
     tasks = []
     for number, device in enumerate(load.devices.values()):
         key = Key(load, "twin", number)
-        tasks += [use_twin(load, device, key, values), use_twin(load, device, key, values),
-                  read_twin_as_device(load, device, key)]
+        tasks += [
+            use_twin(load, device, key, values),
+            use_twin(load, device, key, values),
+            read_twin_as_device(load, device, key),
+        ]
     for number in range(ENTRIES):
         key = Key(load, "registry", number)
         tasks += [use_entry(load, key, values), use_entry(load, key, values)]

@@ -22,8 +22,14 @@ class Machine(Node):
         # The address for the other nodes. Clients keep the first one.
         self.advertised = network.addresses[number]
         super().__init__(
-            number, network.addresses, self.disk.place / "data", directory / f"node{number}.log", *flags, token=token,
-            env={**self.clock.environment, "IRONHUB_OUTBOUND_ALLOW": "10.0.0.0/8"})
+            number,
+            network.addresses,
+            self.disk.place / "data",
+            directory / f"node{number}.log",
+            *flags,
+            token=token,
+            env={**self.clock.environment, "IRONHUB_OUTBOUND_ALLOW": "10.0.0.0/8"},
+        )
 
     def pause(self):
         """Stops the process without closing its connections."""

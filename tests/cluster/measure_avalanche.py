@@ -24,7 +24,9 @@ def check_ticket(cluster, device, issuer, version):
     """Returns for each node whether it resumes a TLS session with a ticket from the node `issuer`."""
     context = create_context(cluster)
     context.minimum_version = context.maximum_version = version
-    login = packet(0x10, text("MQTT") + b"\x04\xc2\x00\x3c" + text(device.id) + text(device.user) + text(device.token()))
+    login = packet(
+        0x10, text("MQTT") + b"\x04\xc2\x00\x3c" + text(device.id) + text(device.user) + text(device.token())
+    )
 
     def connect(machine, session=None):
         with context.wrap_socket(socket.create_connection((machine.address, 8883), LIMIT), session=session) as stream:
@@ -42,12 +44,27 @@ def route_to(machines):
     for turn, (address, source) in enumerate(ROUTES.items()):
         run("ip", "address", "replace", source, "dev", "lo")
         run("ip", "route", "replace", address, "dev", "lo", "src", source)
-        run("iptables", "-w", "-t", "nat", "-A", "OUTPUT", "-d", address, "-j", "DNAT", "--to", machines[turn % len(machines)].address)
+        run(
+            "iptables",
+            "-w",
+            "-t",
+            "nat",
+            "-A",
+            "OUTPUT",
+            "-d",
+            address,
+            "-j",
+            "DNAT",
+            "--to",
+            machines[turn % len(machines)].address,
+        )
 
 
 def count_logins(machines):
     metrics = "".join(machine.admin("/metrics")[1] for machine in machines)
-    return sum(int(count) for count in re.findall(r'^ironhub_connects_total{protocol="mqtt"} (\d+)', metrics, re.MULTILINE))
+    return sum(
+        int(count) for count in re.findall(r'^ironhub_connects_total{protocol="mqtt"} (\d+)', metrics, re.MULTILINE)
+    )
 
 
 def start_load(cluster, name, count, addresses, rate):
@@ -62,13 +79,18 @@ def avalanche(options):
         lost = cluster.leader()
         others = [machine for machine in cluster.machines if machine is not lost]
         device = cluster.device("resuming")
-        tickets = {version.name: check_ticket(cluster, device, lost, version) for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)}
+        tickets = {
+            version.name: check_ticket(cluster, device, lost, version)
+            for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)
+        }
 
         show(f"connecting {options.devices} devices to node {lost.number}, and {options.residents} to each other node")
         route_to([lost])
         moving = start_load(cluster, "moving", options.devices, list(ROUTES), options.rate)
         moving.until_measuring()
-        residents = start_load(cluster, "resident", 2 * options.residents, [machine.address for machine in others], options.rate)
+        residents = start_load(
+            cluster, "resident", 2 * options.residents, [machine.address for machine in others], options.rate
+        )
         residents.until_measuring(others=moving.count)
         shares = read_shares(cluster)
         route_to(others)
@@ -79,18 +101,36 @@ def avalanche(options):
         # The other nodes notice the loss only by its silence. All devices notice it at once, as behind a load balancer.
         cluster.network.isolate(lost.number)
         lost.kill()
-        until(lambda: time.sleep(0.2) or count_logins(others) >= logins,
-              lambda: f"all devices have moved; {logins - count_logins(others)} are missing", options.limit * TOLERANCE)
+        until(
+            lambda: time.sleep(0.2) or count_logins(others) >= logins,
+            lambda: f"all devices have moved; {logins - count_logins(others)} are missing",
+            options.limit * TOLERANCE,
+        )
         seconds = time.monotonic() - start
         time.sleep(max(2, SECONDS_MIN - seconds))
-        result = {"node_shares": shares, "node_shares_after": read_shares(cluster), "resident_devices": residents.stop(),
-                  "moving_devices": moving.stop(), "peak_memory_mb": [memory(machine, "VmHWM") >> 20 for machine in others]}
+        result = {
+            "node_shares": shares,
+            "node_shares_after": read_shares(cluster),
+            "resident_devices": residents.stop(),
+            "moving_devices": moving.stop(),
+            "peak_memory_mb": [memory(machine, "VmHWM") >> 20 for machine in others],
+        }
     moved, stayed = result["moving_devices"], result["resident_devices"]
     # The devices confirm the count of the hub: each has lost one connection, and has sent all messages that were due since.
     disconnects = sum(count for kind, count in moved["errors"].items() if kind.startswith("connection: "))
     seconds = max(seconds, moved["puback_ms"]["max"] / 1000)
-    is_correct = (all(all(nodes) for nodes in tickets.values()) and disconnects == options.devices and not moved["unsent"]
-                  and not stayed["errors"])
-    return {**judge([seconds, stayed["puback_ms"]["max"]], [options.limit, options.puback_limit * 1000], is_correct),
-            "devices": options.devices, "seconds_until_moved": round(seconds, 1), "longest_puback_ms_of_residents": stayed["puback_ms"]["max"],
-            "lost_node": lost.number, "nodes_that_resume_its_ticket": tickets, **result}
+    is_correct = (
+        all(all(nodes) for nodes in tickets.values())
+        and disconnects == options.devices
+        and not moved["unsent"]
+        and not stayed["errors"]
+    )
+    return {
+        **judge([seconds, stayed["puback_ms"]["max"]], [options.limit, options.puback_limit * 1000], is_correct),
+        "devices": options.devices,
+        "seconds_until_moved": round(seconds, 1),
+        "longest_puback_ms_of_residents": stayed["puback_ms"]["max"],
+        "lost_node": lost.number,
+        "nodes_that_resume_its_ticket": tickets,
+        **result,
+    }

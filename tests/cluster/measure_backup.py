@@ -30,7 +30,17 @@ def ironhub(hub, *arguments, text=None):
 
 
 def start_load(hub, *arguments):
-    command = [find_loadtest(), "d2c", "--tls", "--json", "--data-dir", hub.data, "--devices", "500", *map(str, arguments)]
+    command = [
+        find_loadtest(),
+        "d2c",
+        "--tls",
+        "--json",
+        "--data-dir",
+        hub.data,
+        "--devices",
+        "500",
+        *map(str, arguments),
+    ]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
 
@@ -46,8 +56,17 @@ def files(hub):
 
 def fill(hub, options, content):
     """Returns the checkpoints of a consumer that has read all events."""
-    lines = (json.dumps({"id": f"load-{number}", "importMode": "create", "tags": {"site": f"site-{number % 100}"},
-                         "properties": {"desired": {"interval": 60}}}) for number in range(options.devices))
+    lines = (
+        json.dumps(
+            {
+                "id": f"load-{number}",
+                "importMode": "create",
+                "tags": {"site": f"site-{number % 100}"},
+                "properties": {"desired": {"interval": 60}},
+            }
+        )
+        for number in range(options.devices)
+    )
     ironhub(hub, "import", "-", text="\n".join(lines))
     new_container(hub, "files")
     with files(hub) as container:
@@ -61,10 +80,16 @@ def fill(hub, options, content):
     with store, eventhub.client(hub) as client:
         ends = {partition: client.get_partition_properties(partition) for partition in client.get_partition_ids()}
         for partition, end in ends.items():
-            store.update_checkpoint({
-                "fully_qualified_namespace": "127.0.0.1", "eventhub_name": eventhub.entity(hub), "consumer_group": GROUP,
-                "partition_id": partition, "offset": end["last_enqueued_offset"],
-                "sequence_number": end["last_enqueued_sequence_number"]})
+            store.update_checkpoint(
+                {
+                    "fully_qualified_namespace": "127.0.0.1",
+                    "eventhub_name": eventhub.entity(hub),
+                    "consumer_group": GROUP,
+                    "partition_id": partition,
+                    "offset": end["last_enqueued_offset"],
+                    "sequence_number": end["last_enqueued_sequence_number"],
+                }
+            )
     return {partition: end["last_enqueued_sequence_number"] for partition, end in ends.items()}
 
 
@@ -77,7 +102,8 @@ def check_clients(old, options, content, acknowledged, checkpoints, connection_s
         for number in range(options.files):
             assert container.download_blob(str(number)).readall() == content + bytes(number)
     device = IoTHubDeviceClient.create_from_connection_string(
-        connection_string, server_verification_cert=Path(old.ca).read_text())
+        connection_string, server_verification_cert=Path(old.ca).read_text()
+    )
     received = []
     try:
         device.on_message_received = received.append
@@ -115,7 +141,9 @@ def backup(options):
         load = start_load(old, *rate)
         time.sleep(2)
         while load.poll() is None:
-            created = json.loads(ironhub(old, "backup", "create", place / "hub.backup", "--recipient", recipient, "--json"))
+            created = json.loads(
+                ironhub(old, "backup", "create", place / "hub.backup", "--recipient", recipient, "--json")
+            )
             result["backup_seconds"].append(created["seconds"])
         result |= {"latency_ms_during": read_latency(load), "latency_ms_after": read_latency(start_load(old, *rate))}
         result |= {name: created[name] for name in ("devices", "events", "files", "bytes")}
@@ -134,7 +162,9 @@ def backup(options):
             if count == 3:
                 new.until_replicated()
             result[f"restore to {count}"] = {
-                "restore_seconds": round(restored - start, 1), "start_seconds": round(time.monotonic() - restored, 1)}
+                "restore_seconds": round(restored - start, 1),
+                "start_seconds": round(time.monotonic() - restored, 1),
+            }
             check_clients(old, options, content, acknowledged, checkpoints, connection_string)
             if count == 3:
                 ironhub(new, "cluster", "verify")

@@ -11,7 +11,16 @@ from collections import Counter, defaultdict
 from pathlib import Path
 
 from cluster import Cluster
-from measure_load import FLAGS, WARMUP_SECONDS, Load, find_devices, read_leaders, read_shares, summarize_shares, until_balanced
+from measure_load import (
+    FLAGS,
+    WARMUP_SECONDS,
+    Load,
+    find_devices,
+    read_leaders,
+    read_shares,
+    summarize_shares,
+    until_balanced,
+)
 from measurements import directory, limit_cpu, show
 
 DEVICES = 100
@@ -20,7 +29,11 @@ DISK_BYTES = 16 << 30
 # gives a third of the devices a local leader.
 ONE_NODE = {"1 node": ((0,), ())}
 THREE_NODES = {"3 nodes": ((0, 1, 2), ())}
-VARIANTS = {"3 nodes, local leaders": ((0,), ()), "3 nodes, remote leaders": ((1, 2), ()), "3 nodes, TLS": ((0, 1, 2), ("--tls",))}
+VARIANTS = {
+    "3 nodes, local leaders": ((0,), ()),
+    "3 nodes, remote leaders": ((1, 2), ()),
+    "3 nodes, TLS": ((0, 1, 2), ("--tls",)),
+}
 TLS_SYMBOLS = re.compile(r"rustls|ring_core|\bring::|aes|gcm|ghash|chacha|poly1305", re.IGNORECASE)
 
 
@@ -28,8 +41,15 @@ def place(cluster, devices, distances):
     """Returns each device with the address of a node."""
     leaders = read_leaders(cluster)
     ordered = sorted(devices, key=lambda pair: leaders[pair[0]])
-    return [(device, cluster.machines[(leaders[partition] - 1 + distances[turn % len(distances)]) % len(cluster.machines)].address)
-            for turn, (partition, device) in enumerate(ordered)]
+    return [
+        (
+            device,
+            cluster.machines[
+                (leaders[partition] - 1 + distances[turn % len(distances)]) % len(cluster.machines)
+            ].address,
+        )
+        for turn, (partition, device) in enumerate(ordered)
+    ]
 
 
 def list_pids(cluster):
@@ -52,16 +72,31 @@ def run_load(cluster, devices, variant, options):
     distances, arguments = variant
     pace = ("--rate", options.rate) if options.rate else ("--window", 16)
     before = read_threads(cluster)
-    load = Load(cluster, place(cluster, devices, distances), "--pid", list_pids(cluster), *pace, *arguments, seconds=options.seconds)
+    load = Load(
+        cluster,
+        place(cluster, devices, distances),
+        "--pid",
+        list_pids(cluster),
+        *pace,
+        *arguments,
+        seconds=options.seconds,
+    )
     time.sleep(WARMUP_SECONDS + options.seconds / 2)
     shares = read_shares(cluster)
     report = load.read_report()
     assert report["acked"], f"no message was acknowledged: {report}"
-    return {"shares": shares, "threads": read_threads(cluster) - before, "errors": report["errors"], "figures": {
-        "cpu_seconds_per_million": report["processes"]["cpu_seconds_per_million"],
-        "messages_per_second": report["acked_per_second"],
-        "cores_per_node": report["processes"]["cpu_seconds"] / report["measured_seconds"] / len(cluster.machines),
-        "puback_p50_ms": report["latency_ms"]["p50"], "puback_p99_ms": report["latency_ms"]["p99"]}}
+    return {
+        "shares": shares,
+        "threads": read_threads(cluster) - before,
+        "errors": report["errors"],
+        "figures": {
+            "cpu_seconds_per_million": report["processes"]["cpu_seconds_per_million"],
+            "messages_per_second": report["acked_per_second"],
+            "cores_per_node": report["processes"]["cpu_seconds"] / report["measured_seconds"] / len(cluster.machines),
+            "puback_p50_ms": report["latency_ms"]["p50"],
+            "puback_p99_ms": report["latency_ms"]["p99"],
+        },
+    }
 
 
 def summarize(runs):
@@ -69,13 +104,21 @@ def summarize(runs):
     threads = sum((run["threads"] for run in runs), Counter())
     rounds = {name: [round(run["figures"][name], 2) for run in runs] for name in runs[0]["figures"]}
     # The median of the CPU time would omit flushes and compactions, which not every run has.
-    averages = {name: round((statistics.median if name.startswith("puback") else statistics.mean)(values), 2)
-                for name, values in rounds.items()}
-    return {**averages, "rounds": rounds,
-            "cpu_share_of_threads": {name: round(used / threads.total(), 2) for name, used in threads.most_common()
-                                     if used > threads.total() / 100},
-            "node_shares": summarize_shares([run["shares"] for run in runs]),
-            "errors": sum((Counter(run["errors"]) for run in runs), Counter())}
+    averages = {
+        name: round((statistics.median if name.startswith("puback") else statistics.mean)(values), 2)
+        for name, values in rounds.items()
+    }
+    return {
+        **averages,
+        "rounds": rounds,
+        "cpu_share_of_threads": {
+            name: round(used / threads.total(), 2)
+            for name, used in threads.most_common()
+            if used > threads.total() / 100
+        },
+        "node_shares": summarize_shares([run["shares"] for run in runs]),
+        "errors": sum((Counter(run["errors"]) for run in runs), Counter()),
+    }
 
 
 def profile_tls(cluster, devices, options):
@@ -87,7 +130,9 @@ def profile_tls(cluster, devices, options):
     with subprocess.Popen(record, stderr=subprocess.DEVNULL) as perf:
         run_load(cluster, devices, THREE_NODES["3 nodes"], options)
         perf.terminate()
-    samples = subprocess.run(["perf", "script", "-i", file, "-F", "ip,sym"], capture_output=True, text=True, check=False).stdout.splitlines()
+    samples = subprocess.run(
+        ["perf", "script", "-i", file, "-F", "ip,sym"], capture_output=True, text=True, check=False
+    ).stdout.splitlines()
     matches = sum(1 for sample in samples if TLS_SYMBOLS.search(sample))
     return round(matches / len(samples), 3) if matches else None
 
@@ -120,11 +165,22 @@ def cpu(options):
                     tls_between_nodes = profile_tls(cluster, devices, options)
     result = {name: summarize(runs[name]) for name in ONE_NODE | THREE_NODES | VARIANTS}
     one, three, local, _, tls = (summary["cpu_seconds_per_million"] for summary in result.values())
-    parts = {"work_of_one_node": one, "replication": local - one, "forwarding": three - local, "tls_of_clients": tls - three}
-    return {"passed": not any(summary["errors"] for summary in result.values()), "rate": options.rate or "saturation", **result,
-            "parts_of_3_nodes_with_tls": {name: {"cpu_seconds_per_million": round(part, 2), "share": round(part / tls, 2)}
-                                          for name, part in parts.items()},
-            "share_of_tls_between_nodes_in_3_nodes": tls_between_nodes}
+    parts = {
+        "work_of_one_node": one,
+        "replication": local - one,
+        "forwarding": three - local,
+        "tls_of_clients": tls - three,
+    }
+    return {
+        "passed": not any(summary["errors"] for summary in result.values()),
+        "rate": options.rate or "saturation",
+        **result,
+        "parts_of_3_nodes_with_tls": {
+            name: {"cpu_seconds_per_million": round(part, 2), "share": round(part / tls, 2)}
+            for name, part in parts.items()
+        },
+        "share_of_tls_between_nodes_in_3_nodes": tls_between_nodes,
+    }
 
 
 def scaling(options):
@@ -142,5 +198,10 @@ def scaling(options):
                     record(runs, name, run_load(cluster, devices, variant, options))
     result = {name: summarize(rounds) for name, rounds in runs.items()}
     one, three = (summary["messages_per_second"] for summary in result.values())
-    return {"passed": not any(summary["errors"] for summary in result.values()), "cores": options.cores,
-            "period_ms": options.period, **result, "rate_of_3_nodes_by_rate_of_1": round(three / one, 2)}
+    return {
+        "passed": not any(summary["errors"] for summary in result.values()),
+        "cores": options.cores,
+        "period_ms": options.period,
+        **result,
+        "rate_of_3_nodes_by_rate_of_1": round(three / one, 2),
+    }

@@ -25,7 +25,9 @@ WARMUP_SECONDS = 2
 
 def cpu_seconds(cluster):
     """Returns the CPU time of all nodes, in user and kernel mode."""
-    lines = [Path(f"/proc/{machine.process.pid}/stat").read_text().rpartition(")")[2].split() for machine in cluster.machines]
+    lines = [
+        Path(f"/proc/{machine.process.pid}/stat").read_text().rpartition(")")[2].split() for machine in cluster.machines
+    ]
     return sum(int(fields[11]) + int(fields[12]) for fields in lines) / os.sysconf("SC_CLK_TCK")
 
 
@@ -63,10 +65,14 @@ def transfer_file(cluster, machine, size):
 def write_checkpoints(cluster, machine, count):
     """Writes checkpoints one after the other, as an event processor does."""
     scope = {"fully_qualified_namespace": "hub", "eventhub_name": "events", "consumer_group": "$Default"}
-    store = BlobCheckpointStore.from_connection_string(cluster.storage, "files", **client_options(cluster, machine.address))
+    store = BlobCheckpointStore.from_connection_string(
+        cluster.storage, "files", **client_options(cluster, machine.address)
+    )
     with measure_cost(cluster) as cost:
         for number in range(count):
-            store.update_checkpoint({**scope, "partition_id": str(number % PARTITIONS), "offset": number, "sequence_number": number})
+            store.update_checkpoint(
+                {**scope, "partition_id": str(number % PARTITIONS), "offset": number, "sequence_number": number}
+            )
     stored = sorted(one["sequence_number"] for one in store.list_checkpoints(*scope.values()))
     assert stored == list(range(count))[-PARTITIONS:], f"the last checkpoints are {stored}"
     return cost
@@ -78,20 +84,47 @@ def files(options):
     for count in options.nodes:
         with directory() as place, Cluster(place, count=count, disk_bytes=3 * size + (4 << 30)) as cluster:
             open_account(cluster).create_container("files")
-            paths = {"1 node": cluster.leader()} if count == 1 else {
-                "3 nodes, through the leader": cluster.leader(), "3 nodes, through a follower": cluster.follower()}
+            paths = (
+                {"1 node": cluster.leader()}
+                if count == 1
+                else {
+                    "3 nodes, through the leader": cluster.leader(),
+                    "3 nodes, through a follower": cluster.follower(),
+                }
+            )
             for name, machine in paths.items():
-                result[name] = {"node": machine.number, "checkpoints": write_checkpoints(cluster, machine, options.checkpoints),
-                                **transfer_file(cluster, machine, size)}
+                result[name] = {
+                    "node": machine.number,
+                    "checkpoints": write_checkpoints(cluster, machine, options.checkpoints),
+                    **transfer_file(cluster, machine, size),
+                }
                 show(f"{name}: {json.dumps(result[name])}")
     return result
 
 
 def start_telemetry(cluster, rate, seconds):
     """Starts 100 devices that send at fixed times, so that the latency includes the time for which a message had to wait."""
-    command = [find_loadtest(), "d2c", "--tls", "--json", "--create", "--data-dir", cluster.data, "--server-name", cluster.hostname,
-               "--host", ",".join(machine.address for machine in cluster.machines), "--devices", 100, "--rate", rate,
-               "--warmup", WARMUP_SECONDS, "--duration", seconds]
+    command = [
+        find_loadtest(),
+        "d2c",
+        "--tls",
+        "--json",
+        "--create",
+        "--data-dir",
+        cluster.data,
+        "--server-name",
+        cluster.hostname,
+        "--host",
+        ",".join(machine.address for machine in cluster.machines),
+        "--devices",
+        100,
+        "--rate",
+        rate,
+        "--warmup",
+        WARMUP_SECONDS,
+        "--duration",
+        seconds,
+    ]
     return subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 
@@ -105,13 +138,24 @@ def firmware(options):
     size = int(options.size * MB)
     with directory() as place, Cluster(place, count=options.nodes) as cluster, limit_cpu(options.cores) as group:
         open_account(cluster).create_container("firmware").upload_blob("image", generate("image", size))
-        settings = {"url": sign_url(cluster, "firmware", "image"), "size": size, "devices": options.devices, "ca": cluster.ca,
-                    "addresses": [machine.address for machine in cluster.machines], "cgroup": group, "cores": options.cores}
+        settings = {
+            "url": sign_url(cluster, "firmware", "image"),
+            "size": size,
+            "devices": options.devices,
+            "ca": cluster.ca,
+            "addresses": [machine.address for machine in cluster.machines],
+            "cgroup": group,
+            "cores": options.cores,
+        }
         show("telemetry without downloads")
         without = read_telemetry(start_telemetry(cluster, options.rate, options.seconds))
         show(f"telemetry while {options.devices} devices download {options.size:g} MB")
-        with subprocess.Popen([sys.executable, HERE / "firmware_devices.py", json.dumps(settings)],
-                              stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as devices:
+        with subprocess.Popen(
+            [sys.executable, HERE / "firmware_devices.py", json.dumps(settings)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        ) as devices:
             assert devices.stdout.readline() == "ready\n", "the devices did not start"
             telemetry = start_telemetry(cluster, options.rate, 3600)
             # The first second of the downloads, with all their handshakes, must not fall into the warm-up.
@@ -122,7 +166,14 @@ def firmware(options):
         during = read_telemetry(telemetry)
     ratio = during["latency_ms"]["p99"] / without["latency_ms"]["p99"]
     complete = downloads["complete"] == options.devices and not downloads["refused"] and not downloads["failed"]
-    return {"passed": complete and ratio <= options.limit and not during["errors"],
-            "nodes": options.nodes, "p99_ratio": round(ratio, 2), "limit": options.limit,
-            "puback_ms_without": without["latency_ms"], "puback_ms_during": during["latency_ms"],
-            "telemetry_errors": during["errors"], "downloads": downloads, **cost}
+    return {
+        "passed": complete and ratio <= options.limit and not during["errors"],
+        "nodes": options.nodes,
+        "p99_ratio": round(ratio, 2),
+        "limit": options.limit,
+        "puback_ms_without": without["latency_ms"],
+        "puback_ms_during": during["latency_ms"],
+        "telemetry_errors": during["errors"],
+        "downloads": downloads,
+        **cost,
+    }

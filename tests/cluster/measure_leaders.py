@@ -14,8 +14,16 @@ from concurrent.futures import ThreadPoolExecutor
 import sas
 from cluster import Cluster
 from measure_load import (
-    FLAGS, PARTITIONS, Load, count_connections, find_devices, read_leaders, read_shares, summarize_shares,
-    until_balanced)
+    FLAGS,
+    PARTITIONS,
+    Load,
+    count_connections,
+    find_devices,
+    read_leaders,
+    read_shares,
+    summarize_shares,
+    until_balanced,
+)
 from measurements import directory, show
 from mqtt import Mqtt
 from waiting import LIMIT, until
@@ -135,13 +143,18 @@ async def lose_nodes(cluster, devices, count):
     """Returns the result of each run. Each node has a session for each partition."""
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(100))
     context = create_context(cluster)
-    sessions = [Session(device, context, cluster.machines[turn // PARTITIONS].address) for turn, (_, device) in enumerate(devices)]
+    sessions = [
+        Session(device, context, cluster.machines[turn // PARTITIONS].address)
+        for turn, (_, device) in enumerate(devices)
+    ]
     background = asyncio.create_task(send_regularly(sessions))
     runs = []
     for number in range(count):
         await asyncio.to_thread(until_balanced, cluster, transfer=number > 0)
         await send_all(sessions)
-        await asyncio.to_thread(until, lambda: count_connections(cluster) >= len(sessions), "all connections in the status")
+        await asyncio.to_thread(
+            until, lambda: count_connections(cluster) >= len(sessions), "all connections in the status"
+        )
         shares = read_shares(cluster)
         leading = sorted(set(read_leaders(cluster)))
         runs.append(await lose_node(cluster, context, sessions, leading[number % len(leading)]))
@@ -160,11 +173,17 @@ def failover(options):
         runs = asyncio.run(lose_nodes(cluster, find_devices(cluster, 3 * PARTITIONS), options.runs))
     seconds = [max(one["devices"], one["system"] or 0) for one in runs]
     reconnects = sum(one["reconnects"] for one in runs)
-    return {**judge([max(seconds)], [options.limit], not reconnects),
-            "runs": len(runs), "limit": options.limit, "median": round(statistics.median(seconds), 3), "maximum": max(seconds),
-            "reconnects_on_other_nodes": reconnects, "node_shares": summarize_shares([one["shares"] for one in runs]),
-            "seconds_of_device_partitions": [one["devices"] for one in runs],
-            "seconds_of_system_partition": [one["system"] for one in runs if one["system"]]}
+    return {
+        **judge([max(seconds)], [options.limit], not reconnects),
+        "runs": len(runs),
+        "limit": options.limit,
+        "median": round(statistics.median(seconds), 3),
+        "maximum": max(seconds),
+        "reconnects_on_other_nodes": reconnects,
+        "node_shares": summarize_shares([one["shares"] for one in runs]),
+        "seconds_of_device_partitions": [one["devices"] for one in runs],
+        "seconds_of_system_partition": [one["system"] for one in runs if one["system"]],
+    }
 
 
 def transfer_partition(cluster, number):
@@ -182,11 +201,16 @@ def drain_node(cluster, number):
 
 def transfer(options):
     # The latencies without transfers show how much of a delay is due to the machine.
-    phases = {"no_transfers": (lambda *_: None, options.runs), "drains": (drain_node, options.drains),
-              "transfers": (transfer_partition, options.runs)}
+    phases = {
+        "no_transfers": (lambda *_: None, options.runs),
+        "drains": (drain_node, options.drains),
+        "transfers": (transfer_partition, options.runs),
+    }
     result = {}
     with directory() as place, Cluster(place, *FLAGS) as cluster:
-        clients = [(device, cluster.machines[turn % 3].address) for turn, (_, device) in enumerate(find_devices(cluster, 100))]
+        clients = [
+            (device, cluster.machines[turn % 3].address) for turn, (_, device) in enumerate(find_devices(cluster, 100))
+        ]
         until_balanced(cluster)
         for name, (move, count) in phases.items():
             load = Load(cluster, clients, "--tls", "--reconnect", "--rate", options.rate)
@@ -201,5 +225,10 @@ def transfer(options):
             show(f"{name}: {json.dumps(result[name])}")
     longest = max(result[name]["puback_ms"]["max"] for name in ("transfers", "drains"))
     is_correct = not any(phase["errors"] for phase in result.values())
-    return {**judge([longest], [options.limit * 1000], is_correct), "rate": options.rate, "limit": options.limit,
-            "longest_puback_ms": longest, **result}
+    return {
+        **judge([longest], [options.limit * 1000], is_correct),
+        "rate": options.rate,
+        "limit": options.limit,
+        "longest_puback_ms": longest,
+        **result,
+    }

@@ -33,7 +33,10 @@ def register(cluster, names):
     authentication = {"type": "sas", "symmetricKey": {"primaryKey": key, "secondaryKey": key}}
     registry = cluster.registry
     for start in range(0, len(names), BULK_SIZE):
-        items = [{"id": name, "importMode": "create", "authentication": authentication} for name in names[start : start + BULK_SIZE]]
+        items = [
+            {"id": name, "importMode": "create", "authentication": authentication}
+            for name in names[start : start + BULK_SIZE]
+        ]
         response = registry.request("POST", "/devices", items)
         assert response.status == 200, response
     return [Device(cluster, {"deviceId": name, "authentication": authentication}) for name in names]
@@ -44,7 +47,9 @@ def find_devices(cluster, count):
     devices = register(cluster, [f"device-{number}" for number in range(CANDIDATES)])
     registry = cluster.registry.reuse_connections()
     for number, device in enumerate(devices):
-        response = registry.request("POST", f"/devices/{device.id}/messages/events", str(number), authorization=device.token())
+        response = registry.request(
+            "POST", f"/devices/{device.id}/messages/events", str(number), authorization=device.token()
+        )
         assert response.status == 204, response
     registry.reused.connection.close()
     found = asyncio.run(read_senders(cluster))
@@ -77,13 +82,17 @@ def read_shares(cluster):
     status = read_status(cluster)
     leaders = [partition["leader"] for partition in status["partitions"]]
     connections = [node["connections"] for node in status["nodes"]]
-    return {"leaders": [round(leaders.count(node["id"]) / len(leaders), 3) for node in status["nodes"]],
-            "connections": [round(count / max(1, sum(connections)), 3) for count in connections]}
+    return {
+        "leaders": [round(leaders.count(node["id"]) / len(leaders), 3) for node in status["nodes"]],
+        "connections": [round(count / max(1, sum(connections)), 3) for count in connections],
+    }
 
 
 def summarize_shares(samples):
     """Returns the smallest shares of each node in several results of `read_shares`."""
-    return {kind: [min(shares) for shares in zip(*(sample[kind] for sample in samples), strict=True)] for kind in samples[0]}
+    return {
+        kind: [min(shares) for shares in zip(*(sample[kind] for sample in samples), strict=True)] for kind in samples[0]
+    }
 
 
 def count_connections(cluster):
@@ -93,6 +102,7 @@ def count_connections(cluster):
 def until_balanced(cluster, transfer=False):
     """Waits until the numbers of leaders differ by at most one, if the hub spreads them. With `transfer`, moves leaders by
     command, because the hub waits some time before a node that was away gets any."""
+
     def check():
         leaders = read_leaders(cluster)
         counts = Counter({machine.number: leaders.count(machine.number) for machine in cluster.machines})
@@ -124,18 +134,43 @@ class Load:
         addresses = [address for _, address in clients]
         # The program repeats the list, and an argument cannot have thousands of addresses.
         period = next(size for size in range(1, self.count + 1) if addresses[size:] == addresses[:-size])
-        command = [find_loadtest(), "d2c", "--json", "--devices-file", file, "--devices", self.count, "--ca", cluster.ca,
-                   "--host", ",".join(addresses[:period]), "--size", 256, "--warmup", WARMUP_SECONDS, "--duration", seconds, *options]
-        self.process = subprocess.Popen(list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        command = [
+            find_loadtest(),
+            "d2c",
+            "--json",
+            "--devices-file",
+            file,
+            "--devices",
+            self.count,
+            "--ca",
+            cluster.ca,
+            "--host",
+            ",".join(addresses[:period]),
+            "--size",
+            256,
+            "--warmup",
+            WARMUP_SECONDS,
+            "--duration",
+            seconds,
+            *options,
+        ]
+        self.process = subprocess.Popen(
+            list(map(str, command)), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
+        )
 
     def until_measuring(self, others=0):
         """Waits until the warm-up has ended. `others` is the number of connections that do not belong to this load."""
+
         def is_connected():
             assert self.process.poll() is None, self.process.communicate()
             time.sleep(0.2)
             return count_connections(self.cluster) >= self.count + others
 
-        until(is_connected, lambda: f"{self.count + others} connections; there are {count_connections(self.cluster)}", limit=180)
+        until(
+            is_connected,
+            lambda: f"{self.count + others} connections; there are {count_connections(self.cluster)}",
+            limit=180,
+        )
         time.sleep(WARMUP_SECONDS + 0.5)
 
     def read_report(self):

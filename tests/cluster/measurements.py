@@ -28,8 +28,10 @@ def limit_cpu(cores, period_ms=100):
     """Yields a control group with a quota of CPU time, or None if this machine permits none."""
     period = period_ms * 1000
     quota = int(cores * period)
-    versions = (("/sys/fs/cgroup/cpu", {"cpu.cfs_period_us": period, "cpu.cfs_quota_us": quota}),
-                ("/sys/fs/cgroup", {"cpu.max": f"{quota} {period}"}))
+    versions = (
+        ("/sys/fs/cgroup/cpu", {"cpu.cfs_period_us": period, "cpu.cfs_quota_us": quota}),
+        ("/sys/fs/cgroup", {"cpu.max": f"{quota} {period}"}),
+    )
     with contextlib.ExitStack() as stack:
         found = None
         for root, settings in versions:
@@ -48,10 +50,30 @@ def loadtest(cluster, machines, *options, size=256, window=16):
     """Runs ironhub-loadtest against these nodes: 100 devices, each with `window` unacknowledged messages of `size` bytes.
     Returns its report."""
     done = subprocess.run(
-        [find_loadtest(), "d2c", "--data-dir", cluster.data, "--create", "--json",
-         "--reconnect", "--host", ",".join(machine.address for machine in machines),
-         "--pid", ",".join(str(machine.process.pid) for machine in machines), "--devices", "100", "--window", str(window), "--size", str(size), *map(str, options)],
-        capture_output=True, text=True, check=False)
+        [
+            find_loadtest(),
+            "d2c",
+            "--data-dir",
+            cluster.data,
+            "--create",
+            "--json",
+            "--reconnect",
+            "--host",
+            ",".join(machine.address for machine in machines),
+            "--pid",
+            ",".join(str(machine.process.pid) for machine in machines),
+            "--devices",
+            "100",
+            "--window",
+            str(window),
+            "--size",
+            str(size),
+            *map(str, options),
+        ],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.stdout, done.stderr
     return json.loads(done.stdout)
 
@@ -82,8 +104,9 @@ def absence(options):
         assert away.terminate() == 0, away.tail()
         show(f"node {away.number} is away for {options.minutes} minutes")
         duration = int(options.minutes * 60 + options.limit)
-        load = threading.Thread(target=loadtest, daemon=True, args=(
-            cluster, others, "--rate", options.rate, "--duration", duration))
+        load = threading.Thread(
+            target=loadtest, daemon=True, args=(cluster, others, "--rate", options.rate, "--duration", duration)
+        )
         load.start()
 
         def watch():
@@ -97,13 +120,21 @@ def absence(options):
             watch()
         away.start(wait=False)
         start = time.monotonic()
-        until(lambda: watch() or not (cluster.problems() or behind(cluster)),
-              lambda: f"node {away.number} has caught up: {cluster.problems()}", limit=options.limit * 2)
+        until(
+            lambda: watch() or not (cluster.problems() or behind(cluster)),
+            lambda: f"node {away.number} has caught up: {cluster.problems()}",
+            limit=options.limit * 2,
+        )
         seconds = time.monotonic() - start
         show(f"node {away.number} has caught up after {seconds:.0f} s")
         # Reads all events on each node.
         equal = cluster.verify(check=False, limit=1200)
         assert equal.returncode == 0, f"{equal.stderr}{cluster.tail()}"
         growth = max(largest[number] - before[number] for number in before)
-        return {"minutes": options.minutes, "rate": options.rate, "caught_up_after": round(seconds, 1),
-                "memory_growth": growth, "passed": seconds <= options.limit and growth < 512 << 20}
+        return {
+            "minutes": options.minutes,
+            "rate": options.rate,
+            "caught_up_after": round(seconds, 1),
+            "memory_growth": growth,
+            "passed": seconds <= options.limit and growth < 512 << 20,
+        }

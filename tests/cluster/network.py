@@ -75,8 +75,22 @@ class Network:
     def reset(self, first, second):
         """Answers each TCP packet between two nodes with a reset, as a firewall does that has forgotten the connections."""
         for source, target in ((first, second), (second, first)):
-            run("iptables", "-w", "-A", "FAULTS", "-s", self.match(source), "-d", self.match(target), "-p", "tcp",
-                "-j", "REJECT", "--reject-with", "tcp-reset")
+            run(
+                "iptables",
+                "-w",
+                "-A",
+                "FAULTS",
+                "-s",
+                self.match(source),
+                "-d",
+                self.match(target),
+                "-p",
+                "tcp",
+                "-j",
+                "REJECT",
+                "--reject-with",
+                "tcp-reset",
+            )
 
     def isolate(self, number, clients=False):
         """Cuts a node from the other nodes and, with `clients`, from the clients."""

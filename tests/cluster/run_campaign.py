@@ -93,6 +93,7 @@ class Campaign:
     def wait_for_shares(self):
         """Returns the leaders and connections of the nodes. A node that was away gets leaders only after 10 s, so this waits
         for the balancer only if a node would otherwise lead less than a quarter of the partitions on average."""
+
         def sample():
             found = take_sample(self.cluster)
             is_enough = not self.balanced and is_spread([*self.state["faults"], found])
@@ -106,8 +107,15 @@ class Campaign:
         shares = self.wait_for_shares()
         machine = choose(self.cluster, self.random)
         stopped = {NODE: [machine], HUB: self.cluster.machines}.get(fault.outage, [])
-        record = {"kind": fault.name, "description": fault.name, "run": self.state["runs"], "start": self.clients.now(), **shares,
-                  "stopped": [one.number for one in stopped], "isolated": [machine.number] if fault.outage == CONTACT else []}
+        record = {
+            "kind": fault.name,
+            "description": fault.name,
+            "run": self.state["runs"],
+            "start": self.clients.now(),
+            **shares,
+            "stopped": [one.number for one in stopped],
+            "isolated": [machine.number] if fault.outage == CONTACT else [],
+        }
         damaged = {one: one.count_rebuilds() for one in self.cluster.machines if self.has_flipped_bit(one)}
         try:
             if fault.stops_clients:
@@ -143,10 +151,15 @@ class Campaign:
 
     def check_logs(self, after):
         """The limit is exceeded by the writes since the last flush, and because the log is deleted in whole segments."""
+
         def measure():
             return [machine.measure_log() for machine in self.cluster.machines]
 
-        until(lambda: max(measure()) <= 2 * LOG_BYTES, lambda: f"short logs instead of {measure()} bytes after: {after}", 90)
+        until(
+            lambda: max(measure()) <= 2 * LOG_BYTES,
+            lambda: f"short logs instead of {measure()} bytes after: {after}",
+            90,
+        )
 
     def has_flipped_bit(self, machine):
         """Returns whether a bit was flipped on this node since its last rebuild. A compaction may reach the bit minutes later,
@@ -162,15 +175,22 @@ class Campaign:
         with contextlib.suppress(AssertionError):
             self.cluster.until_balanced()
         details["leaders"] = self.cluster.count_leaders()
-        problems += [fault["problem"] for fault in faults if "problem" in fault] + found + check_balance(details["leaders"])
+        problems += (
+            [fault["problem"] for fault in faults if "problem" in fault] + found + check_balance(details["leaders"])
+        )
         return problems, details
 
     def report(self, problems, details):
         faults = self.state["faults"]
         problems = list(dict.fromkeys(problems))
         report = {
-            "passed": not problems, "problems": problems, "runs": self.state["runs"], "total": len(faults),
-            "faults": dict(Counter(fault["kind"] for fault in faults).most_common()), **details}
+            "passed": not problems,
+            "problems": problems,
+            "runs": self.state["runs"],
+            "total": len(faults),
+            "faults": dict(Counter(fault["kind"] for fault in faults).most_common()),
+            **details,
+        }
         (self.cluster.directory / "report.json").write_text(json.dumps(report, indent=1))
         return report
 

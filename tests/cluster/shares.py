@@ -27,12 +27,20 @@ def is_spread(samples):
 def check_shares(samples):
     """On average over these samples, each node led a quarter of the partitions and held a quarter of the connections."""
     means = {kind: average(samples, kind) for kind in KINDS}
-    problems = [f"node {number} had only {share:.1%} of the {kind}"
-                for kind, shares in means.items() for number, share in enumerate(shares, 1) if share < MINIMUM]
+    problems = [
+        f"node {number} had only {share:.1%} of the {kind}"
+        for kind, shares in means.items()
+        for number, share in enumerate(shares, 1)
+        if share < MINIMUM
+    ]
     details = {kind: [round(share, 3) for share in shares] for kind, shares in means.items()}
     return problems, {**details, "spread_faults": sum(is_spread([sample]) for sample in samples)}
 
 
 def check_balance(counts):
     """The numbers of led partitions differ by at most one."""
-    return [f"the leaders are not balanced at the end: the nodes lead {counts} partitions"] if max(counts) - min(counts) > 1 else []
+    return (
+        [f"the leaders are not balanced at the end: the nodes lead {counts} partitions"]
+        if max(counts) - min(counts) > 1
+        else []
+    )

@@ -36,8 +36,12 @@ def send(device, body=b"x", address="127.0.0.1", limit=3.0):
     """Sends telemetry over HTTPS; returns the status, or 0 without a response."""
     connection = connect_https(device.hub, address, limit)
     try:
-        connection.request("POST", f"/devices/{device.id}/messages/events?api-version=2021-04-12", body,
-                           {"Authorization": device.token()})
+        connection.request(
+            "POST",
+            f"/devices/{device.id}/messages/events?api-version=2021-04-12",
+            body,
+            {"Authorization": device.token()},
+        )
         return connection.getresponse().status
     except (OSError, http.client.HTTPException):
         return 0
@@ -51,7 +55,9 @@ def find_leader(cluster, device):
     def find_partition():
         before = eventhub.last_numbers(cluster)
         is_sent = send(device, b"-1") == 204
-        grown = [partition for partition, number in eventhub.last_numbers(cluster).items() if number > before[partition]]
+        grown = [
+            partition for partition, number in eventhub.last_numbers(cluster).items() if number > before[partition]
+        ]
         return is_sent and len(grown) == 1 and int(grown[0]) + 1
 
     return cluster.leader(until(find_partition, f"the partition of {device.id}"))
@@ -73,9 +79,28 @@ def join(cluster, tmp_path, number, token):
     (tmp_path / "token").write_text(token)
     off = [f"--{name}-listen=off" for name in LISTENERS if name != "cluster"]
     done = subprocess.run(
-        [os.environ["IRONHUB_BIN"], "serve", "--data-dir", tmp_path / "data", "--node-id", str(number),
-         "--advertise", CLIENTS, "--cluster-listen", f"{CLIENTS}:7400", "--join", "10.0.0.1:7400,10.0.0.2:7400",
-         "--join-token-file", tmp_path / "token", *off], capture_output=True, text=True, timeout=60, check=False)
+        [
+            os.environ["IRONHUB_BIN"],
+            "serve",
+            "--data-dir",
+            tmp_path / "data",
+            "--node-id",
+            str(number),
+            "--advertise",
+            CLIENTS,
+            "--cluster-listen",
+            f"{CLIENTS}:7400",
+            "--join",
+            "10.0.0.1:7400,10.0.0.2:7400",
+            "--join-token-file",
+            tmp_path / "token",
+            *off,
+        ],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert done.returncode == 1, f"{done.returncode}: {done.stdout}{done.stderr}"
     assert not cluster.problems()
     return done.stdout + done.stderr
@@ -95,7 +120,7 @@ def test_first_node_creates_no_second_hub_after_the_loss_of_its_disk(cluster):
     first.lose_disk()
     # The others know this node, but it does not know them.
     at = flags.index("--join")
-    first.flags = (*flags[:at], *flags[at + 2:])
+    first.flags = (*flags[:at], *flags[at + 2 :])
     first.start(wait=False)
     assert first.process.wait(30) == 1
     assert "--join" in first.tail(), first.tail()
@@ -190,8 +215,11 @@ def test_flapping_link_loses_nothing(cluster, device):
     assert set(accepted) <= set(stored)
 
 
-@pytest.mark.parametrize("fail", [
-    lambda disk: disk.fill(0), lambda disk: disk.slow_down(0.9), lambda disk: disk.freeze()], ids=["full", "slow", "hanging"])
+@pytest.mark.parametrize(
+    "fail",
+    [lambda disk: disk.fill(0), lambda disk: disk.slow_down(0.9), lambda disk: disk.freeze()],
+    ids=["full", "slow", "hanging"],
+)
 def test_node_with_a_bad_disk_hands_over_its_leaders(cluster, device, fail):
     former = find_leader(cluster, device)
     fail(former.disk)
@@ -218,7 +246,9 @@ def test_clients_are_not_refused_while_a_node_with_a_full_disk_hands_over(cluste
     async def run():
         client = await connect(device, cluster.others(former)[0])
         handover = asyncio.ensure_future(asyncio.to_thread(fail))
-        await asyncio.gather(handover, asyncio.to_thread(change_twin, handover), *(publish(client, handover) for _ in range(4)))
+        await asyncio.gather(
+            handover, asyncio.to_thread(change_twin, handover), *(publish(client, handover) for _ in range(4))
+        )
 
     asyncio.run(run())
 
@@ -273,7 +303,9 @@ def test_two_nodes_continue_when_all_lose_power_after_a_change_of_replicas(clust
         machine.cut_power()
     for machine in cluster.others(away):
         machine.start(wait=False)
-    until(lambda: cluster.is_replaced(away) and send(device) == 204, lambda: f"two nodes continue\n{cluster.tail()}", 30)
+    until(
+        lambda: cluster.is_replaced(away) and send(device) == 204, lambda: f"two nodes continue\n{cluster.tail()}", 30
+    )
 
 
 def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
@@ -292,7 +324,10 @@ def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
     shutil.rmtree(old.data)
     shutil.move(copy, old.data)
     old.start(wait=False)
-    until(lambda: "set back" in old.log.read_text(errors="replace"), lambda: f"the node notices its old disk\n{cluster.tail()}")
+    until(
+        lambda: "set back" in old.log.read_text(errors="replace"),
+        lambda: f"the node notices its old disk\n{cluster.tail()}",
+    )
     cluster.until_whole("an older copy of a disk")
     until_good(cluster)
     assert cluster.verify().returncode == 0

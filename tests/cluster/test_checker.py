@@ -64,11 +64,16 @@ def test_violations_are_found(tmp_path, name):
 def test_registry_and_queues_are_checked(tmp_path):
     entry, queue = "registry/1/1/0", "queue/1/1/0"
     correct = [
-        (1, 2, "create", entry, "7", "ok", True), (3, 4, "create", entry, "8", "refused", 409),
-        (5, 6, "delete", entry, None, "ok", True), (7, 8, "read", entry, None, "ok", None),
-        (1, 2, "send", queue, "a", "ok", None), (3, 4, "send", queue, "b", "ok", None),
-        (5, 6, "receive", queue, None, "ok", "a"), (7, 8, "complete", queue, "a", "ok", None),
-        (9, 10, "receive", queue, None, "ok", "b"), (11, 12, "count", queue, None, "ok", 1),
+        (1, 2, "create", entry, "7", "ok", True),
+        (3, 4, "create", entry, "8", "refused", 409),
+        (5, 6, "delete", entry, None, "ok", True),
+        (7, 8, "read", entry, None, "ok", None),
+        (1, 2, "send", queue, "a", "ok", None),
+        (3, 4, "send", queue, "b", "ok", None),
+        (5, 6, "receive", queue, None, "ok", "a"),
+        (7, 8, "complete", queue, "a", "ok", None),
+        (9, 10, "receive", queue, None, "ok", "b"),
+        (11, 12, "count", queue, None, "ok", 1),
     ]
     assert check(tmp_path, *correct) == []
     deleted_device_returns = [*correct, (9, 10, "read", entry, None, "ok", "7")]
@@ -91,38 +96,76 @@ CHECKPOINTS = [change("checkpoint", 0, 25), change("checkpoint", 2, 50)]
 LEASED = [change("acquire", 0, "a"), change("leased-checkpoint", 2, "a/1")]
 # Each history with a part of the problem that the checker must report, or with None.
 STORAGE = {
-    "replaced and deleted file": (None, [
-        *UPLOADED, change("upload", 4, "2-5"), see("download", 6, "2-5"), change("upload", 8, None), see("download", 10, None)]),
-    "download during an upload": (None, [*UPLOADED, (4, 9, "upload", "key", "2-5", "ok", None), see("download", 5, "1-5")]),
-    "late upload": (None, [
-        *UPLOADED, change("upload", 4, "2-5", "unknown"), change("upload", 6, "3-5"), see("download", 8, "2-5")]),
-    "late deletion": (None, [change("upload", 0, None, "unknown"), change("upload", 2, "1-5"), see("download", 4, None)]),
+    "replaced and deleted file": (
+        None,
+        [
+            *UPLOADED,
+            change("upload", 4, "2-5"),
+            see("download", 6, "2-5"),
+            change("upload", 8, None),
+            see("download", 10, None),
+        ],
+    ),
+    "download during an upload": (
+        None,
+        [*UPLOADED, (4, 9, "upload", "key", "2-5", "ok", None), see("download", 5, "1-5")],
+    ),
+    "late upload": (
+        None,
+        [*UPLOADED, change("upload", 4, "2-5", "unknown"), change("upload", 6, "3-5"), see("download", 8, "2-5")],
+    ),
+    "late deletion": (
+        None,
+        [change("upload", 0, None, "unknown"), change("upload", 2, "1-5"), see("download", 4, None)],
+    ),
     "upload without effect": (None, [*UPLOADED, change("upload", 4, "2-5", "unknown"), see("download", 6, "1-5")]),
     "lost file": ("1-5 is lost", [*UPLOADED, see("download", 4, None)]),
-    "lost file after an earlier deletion": ("2-5 is lost", [
-        *UPLOADED, change("upload", 4, None), change("upload", 6, "2-5"), see("download", 8, None)]),
+    "lost file after an earlier deletion": (
+        "2-5 is lost",
+        [*UPLOADED, change("upload", 4, None), change("upload", 6, "2-5"), see("download", 8, None)],
+    ),
     "replaced file returns": ("replaced by 2-5", [*UPLOADED, change("upload", 4, "2-5"), see("download", 6, "1-5")]),
-    "file goes back": ("replaced by 2-5", [
-        *UPLOADED, change("upload", 4, "2-5", "unknown"), see("download", 6, "2-5"), see("download", 8, "1-5")]),
+    "file goes back": (
+        "replaced by 2-5",
+        [*UPLOADED, change("upload", 4, "2-5", "unknown"), see("download", 6, "2-5"), see("download", 8, "1-5")],
+    ),
     "deleted file returns": ("was deleted", [*UPLOADED, change("upload", 4, None), see("download", 6, "1-5")]),
     "refused file is visible": ("refused", [change("upload", 0, "1-5", "refused"), see("download", 2, "1-5")]),
     "wrong byte": ("byte 3", [*UPLOADED, change("wrong-bytes", 4, "byte 3 is wrong")]),
-    "lost block": ("blocks of version 1-5", [change("block", 0, "1-5"), change("upload", 2, "1-5", "refused", "InvalidBlockList")]),
-    "block that a late upload discards": (None, [
-        change("upload", 0, "1-5", "unknown"), change("block", 2, "2-5"), change("upload", 4, "2-5", "refused", "InvalidBlockList")]),
-    "processor continues": (None, [see("resume", -2, None), *CHECKPOINTS, see("resume", 4, 50), see("last-checkpoint", 6, 50)]),
+    "lost block": (
+        "blocks of version 1-5",
+        [change("block", 0, "1-5"), change("upload", 2, "1-5", "refused", "InvalidBlockList")],
+    ),
+    "block that a late upload discards": (
+        None,
+        [
+            change("upload", 0, "1-5", "unknown"),
+            change("block", 2, "2-5"),
+            change("upload", 4, "2-5", "refused", "InvalidBlockList"),
+        ],
+    ),
+    "processor continues": (
+        None,
+        [see("resume", -2, None), *CHECKPOINTS, see("resume", 4, 50), see("last-checkpoint", 6, 50)],
+    ),
     "former owner sets a checkpoint back": (None, [*CHECKPOINTS, change("checkpoint", 4, 25), see("resume", 6, 25)]),
     "processor repeats work": ("repeats work", [*CHECKPOINTS, see("resume", 4, 25)]),
     "processor starts again": ("repeats work", [*CHECKPOINTS, see("resume", 4, None)]),
     "processor repeats one event": ("49 was never written", [*CHECKPOINTS, see("resume", 4, 49)]),
     "lost checkpoint": ("50 is lost", [*CHECKPOINTS, see("last-checkpoint", 4, 25)]),
     "lost checkpoint of a lease": ("a/1 is lost", [*LEASED, see("read-checkpoint", 4, None)]),
-    "released lease": (None, [*LEASED, change("release", 4, "a", "unknown"), change("acquire", 6, "b"), see("read-checkpoint", 8, "a/1")]),
+    "released lease": (
+        None,
+        [*LEASED, change("release", 4, "a", "unknown"), change("acquire", 6, "b"), see("read-checkpoint", 8, "a/1")],
+    ),
     "expired lease": (None, [*LEASED, change("acquire", 15, "b"), change("leased-checkpoint", 18, "a/2", "refused")]),
     "lease with two owners": ("two owners", [*LEASED, change("acquire", 6, "b")]),
     "lost renewal": ("two owners", [*LEASED, change("renew", 10, "a"), change("acquire", 16, "b")]),
     "former owner renews": ("two owners", [*LEASED, change("acquire", 16, "b"), change("renew", 18, "a")]),
-    "former owner writes": ("two owners", [*LEASED, change("acquire", 16, "b"), change("leased-checkpoint", 18, "a/2")]),
+    "former owner writes": (
+        "two owners",
+        [*LEASED, change("acquire", 16, "b"), change("leased-checkpoint", 18, "a/2")],
+    ),
 }
 
 

@@ -29,14 +29,24 @@ def test_three_nodes_on_one_machine_work_and_log_no_warning(tmp_path):
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
     # The nodes end when the standard input of the shell ends.
     shell = subprocess.Popen(
-        ["bash", "-c", f"{start}\nread; kill $(jobs -p); wait"], cwd=tmp_path, env=environment,
-        stdin=subprocess.PIPE)
+        ["bash", "-c", f"{start}\nread; kill $(jobs -p); wait"], cwd=tmp_path, env=environment, stdin=subprocess.PIPE
+    )
     try:
-        until(lambda: all(admin("/health/ready", address)[0] == 200 for address in ADDRESSES),
-              lambda: "\n".join(file.read_text()[-3000:] for file in sorted(Path(tmp_path).glob("node*.log"))))
-        until(lambda: subprocess.run(["bash", "-c", status], cwd=tmp_path, env=environment, check=False).returncode == 0, "three nodes")
-        until(lambda: any(re.search(r"leadership changed leader=\d groups=\d", log.read_text()) for log in tmp_path.glob("node*.log")),
-              "the leader in a log")
+        until(
+            lambda: all(admin("/health/ready", address)[0] == 200 for address in ADDRESSES),
+            lambda: "\n".join(file.read_text()[-3000:] for file in sorted(Path(tmp_path).glob("node*.log"))),
+        )
+        until(
+            lambda: subprocess.run(["bash", "-c", status], cwd=tmp_path, env=environment, check=False).returncode == 0,
+            "three nodes",
+        )
+        until(
+            lambda: any(
+                re.search(r"leadership changed leader=\d groups=\d", log.read_text())
+                for log in tmp_path.glob("node*.log")
+            ),
+            "the leader in a log",
+        )
         # Unlike the command line, an SDK connects to the host in the connection string.
         files = HubFiles()
         files.data = tmp_path / "node1"

@@ -17,5 +17,9 @@ def test_no_promise_was_broken(campaign):
     assert not problems, "\n".join(problems)
     assert details["telemetry"]["acknowledged"] > 500
     assert details["files"]["upload"] and details["checkpoints"]["resume"] and details["leases"]["acquire"]
-    assert details["connections"]["closed_by_lost_nodes"] and details["presence"]["events"] and details["presence"]["queries"]
+    assert (
+        details["connections"]["closed_by_lost_nodes"]
+        and details["presence"]["events"]
+        and details["presence"]["queries"]
+    )
     assert details["reported"]["acknowledged"] and details["desired"]["notifications"] and details["methods"]["arrived"]

@@ -71,7 +71,9 @@ class Files:
     def check(self, machines):
         """Downloads all blobs through these nodes."""
         for machine, (name, content) in itertools.product(machines, self.contents.items()):
-            assert self.open(name, machine).download_blob().readall() == content, f"{name} through node {machine.number}"
+            assert self.open(name, machine).download_blob().readall() == content, (
+                f"{name} through node {machine.number}"
+            )
 
     def find(self, machine, name):
         """Returns the file in which a node has an intact copy of a blob or block, or None."""
@@ -83,15 +85,21 @@ class Files:
         return None
 
     def find_missing(self):
-        return [(name, machine.number) for name, content in self.contents.items() for machine in self.cluster.machines
-                if len(content) > SMALL and not self.find(machine, name)]
+        return [
+            (name, machine.number)
+            for name, content in self.contents.items()
+            for machine in self.cluster.machines
+            if len(content) > SMALL and not self.find(machine, name)
+        ]
 
     def until_copied(self, limit=60):
         until(lambda: not self.find_missing(), lambda: f"copies of {self.find_missing()}\n{self.cluster.tail()}", limit)
 
     def damage(self, *machines):
         """Uploads a blob for each kind of damage and each of these nodes, and damages the copy there."""
-        cases = {f"{kind}-{machine.number}": (machine, damage) for machine in machines for kind, damage in DAMAGES.items()}
+        cases = {
+            f"{kind}-{machine.number}": (machine, damage) for machine in machines for kind, damage in DAMAGES.items()
+        }
         for name in cases:
             self.upload(name)
         self.until_copied()
@@ -120,8 +128,9 @@ def test_files_and_urls_survive_the_loss_of_the_leaders_disk_which_gets_its_copi
     former = files.find_leader()
     device_url = uploads.url(uploads.storage_info(device, "photo"))
     photo = generate("photo", LARGE)
-    BlobClient.from_blob_url(device_url, max_single_put_size=100_000, max_block_size=100_000,
-                             **client_options(cluster, former.address)).upload_blob(photo)
+    BlobClient.from_blob_url(
+        device_url, max_single_put_size=100_000, max_block_size=100_000, **client_options(cluster, former.address)
+    ).upload_blob(photo)
     files.upload("small", SMALL)
     files.upload("through-follower", machine=cluster.others(former)[0])
     signed = {sign_url(cluster, files.name, "image"): files.generate("image", 20 * MIB), device_url: photo}
@@ -147,7 +156,9 @@ def test_files_and_urls_survive_the_loss_of_the_leaders_disk_which_gets_its_copi
 def test_blocks_of_an_upload_survive_a_failover(cluster, files):
     former = files.find_leader()
     first, second = cluster.others(former)
-    blocks = {f"block-{number}": generate(f"block-{number}", size) for number, size in enumerate((LARGE, SMALL, LARGE, SMALL))}
+    blocks = {
+        f"block-{number}": generate(f"block-{number}", size) for number, size in enumerate((LARGE, SMALL, LARGE, SMALL))
+    }
     files.open("blocks", former).stage_block("block-0", blocks["block-0"])
     files.open("blocks", first).stage_block("block-1", blocks["block-1"])
     former.kill()
@@ -273,8 +284,11 @@ def test_full_disk_of_the_leader_fails_no_upload(cluster, files):
     files.find_leader().disk.fill(0)
     statuses = []
     # Requests may fail while the node hands over its leaders.
-    account = open_account(cluster, retry_policy=LinearRetry(backoff=0.5, random_jitter_range=0, retry_total=120),
-                           raw_response_hook=lambda response: statuses.append(response.http_response.status_code))
+    account = open_account(
+        cluster,
+        retry_policy=LinearRetry(backoff=0.5, random_jitter_range=0, retry_total=120),
+        raw_response_hook=lambda response: statuses.append(response.http_response.status_code),
+    )
     for name, size in (("large", LARGE), ("small", SMALL), ("later", LARGE)):
         account.get_blob_client(files.name, name).upload_blob(files.generate(name, size), overwrite=True)
     assert 201 in statuses and 507 not in statuses
@@ -291,8 +305,11 @@ def test_deleted_files_free_their_space_on_all_nodes_also_on_one_that_was_down(c
     container.open("uncommitted").stage_block("block", container.generate("block"))
     files.until_copied()
     container.until_copied()
-    unused = [owner.find(machine, name) for machine in cluster.machines
-              for owner, name in ((files, "deleted"), (files, "replaced"), (container, "blob"), (container, "block"))]
+    unused = [
+        owner.find(machine, name)
+        for machine in cluster.machines
+        for owner, name in ((files, "deleted"), (files, "replaced"), (container, "blob"), (container, "block"))
+    ]
     away = cluster.follower()
     away.kill()
     files.open("deleted").delete_blob()
@@ -300,6 +317,9 @@ def test_deleted_files_free_their_space_on_all_nodes_also_on_one_that_was_down(c
     files.upload("replaced", SMALL)
     open_account(cluster, cluster.leader().address).delete_container(container.name)
     away.start(wait=False)
-    until(lambda: not any(path.exists() for path in unused), lambda: f"the end of {[path for path in unused if path.exists()]}")
+    until(
+        lambda: not any(path.exists() for path in unused),
+        lambda: f"the end of {[path for path in unused if path.exists()]}",
+    )
     cluster.until_whole("a restart")
     assert not files.find_missing()

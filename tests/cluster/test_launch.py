@@ -18,7 +18,9 @@ sys.exit(7)
 
 
 def test_interrupt_spares_started_programs():
-    with subprocess.Popen([sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, start_new_session=True) as command:
+    with subprocess.Popen(
+        [sys.executable, "-c", PROGRAM], stdout=subprocess.PIPE, text=True, start_new_session=True
+    ) as command:
         assert command.stdout.readline() == "started\n"
         os.killpg(command.pid, signal.SIGINT)
         assert command.communicate(timeout=60)[0] == "alive\n"

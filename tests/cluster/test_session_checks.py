@@ -2,8 +2,15 @@
 
 import pytest
 
-from check_sessions import (Sessions, check_connections, check_deliveries, check_desired, check_methods, check_presence,
-                            check_reported)
+from check_sessions import (
+    Sessions,
+    check_connections,
+    check_deliveries,
+    check_desired,
+    check_methods,
+    check_presence,
+    check_reported,
+)
 from check_storage import SECOND
 from shares import check_balance, check_shares
 
@@ -17,8 +24,15 @@ def request(time, op, result=None, value=None, outcome="ok"):
 
 
 def fault(start, end, kind="kill", stopped=(), isolated=()):
-    return {"kind": kind, "description": kind, "start": start * SECOND, "whole": end * SECOND, "end": end * SECOND,
-            "stopped": list(stopped), "isolated": list(isolated)}
+    return {
+        "kind": kind,
+        "description": kind,
+        "start": start * SECOND,
+        "whole": end * SECOND,
+        "end": end * SECOND,
+        "stopped": list(stopped),
+        "isolated": list(isolated),
+    }
 
 
 def connection(start, end, closer="device"):
@@ -58,15 +72,29 @@ CASES = {
     "event of a real disconnect": (None, [*RECONNECTED, *TELEMETRY], [], ["1", DISCONNECT, "2"]),
     "event during an isolation": (None, [*LIVE, *TELEMETRY], [fault(12, 25, isolated=[1])], ["1", DISCONNECT, "2"]),
     "event before a late second copy": (None, [*connection(0, 40), *TELEMETRY], [], ["1", "2", DISCONNECT, "2"]),
-    "event of a live connection": ("an event says", [*LIVE, *TELEMETRY], [fault(12, 25, stopped=[2])], ["1", DISCONNECT, "2"]),
-    "twin during a reconnect": (None, [*RECONNECTED, request(20, "presence", "Disconnected"), request(30, "presence", "Connected")]),
+    "event of a live connection": (
+        "an event says",
+        [*LIVE, *TELEMETRY],
+        [fault(12, 25, stopped=[2])],
+        ["1", DISCONNECT, "2"],
+    ),
+    "twin during a reconnect": (
+        None,
+        [*RECONNECTED, request(20, "presence", "Disconnected"), request(30, "presence", "Connected")],
+    ),
     "twin of a live connection": ("its twin says", [*LIVE, request(20, "presence", "Disconnected")]),
     "method finds no device": ("a method call says", [*LIVE, request(20, "method", 404, outcome="refused")]),
-    "method gives up on a session": ("a method call says", [*LIVE, {**request(20, "method", 404, outcome="refused"), "end": 23 * SECOND}]),
+    "method gives up on a session": (
+        "a method call says",
+        [*LIVE, {**request(20, "method", 404, outcome="refused"), "end": 23 * SECOND}],
+    ),
     "query counts all": (None, [*LIVE, request(20, "query", {"Connected": 1, "Disconnected": 1}, value=2)]),
     "query omits a device": ("omits 1", [*LIVE, request(20, "query", {"Connected": 1}, value=2)]),
     "query misses a connection": ("counts 0 of 1", [*LIVE, request(20, "query", {"Disconnected": 2}, value=2)]),
-    "unknown patch is applied": (None, [request(1, "report", 2), request(3, "report", outcome="unknown"), request(5, "report", 4)]),
+    "unknown patch is applied": (
+        None,
+        [request(1, "report", 2), request(3, "report", outcome="unknown"), request(5, "report", 4)],
+    ),
     "patch is applied twice": ("applied twice", [request(1, "report", 2), request(3, "report", 4)]),
     "refused patch is applied": ("applied twice", [request(1, "report", outcome="refused"), request(3, "report", 3)]),
     "patch is lost": ("lost", [request(1, "report", 2), request(3, "report", 2)]),

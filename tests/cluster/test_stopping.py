@@ -120,15 +120,20 @@ def stop_with_clients(cluster, machine, devices, amqp_devices):
 
 def test_stopping_node_closes_idle_connections_gradually(cluster, devices, amqp_devices):
     cluster.until_balanced()
-    assert stop_with_clients(cluster, cluster.leader(), devices, amqp_devices) > 0, "the node serves its clients until their turn"
+    assert stop_with_clients(cluster, cluster.leader(), devices, amqp_devices) > 0, (
+        "the node serves its clients until their turn"
+    )
 
 
 def test_two_nodes_that_stop_at_the_same_time_take_turns(cluster):
     """Kubernetes can replace two nodes at once. The second one waits until the first has returned."""
     cluster.until_whole("the previous test")
     with ThreadPoolExecutor() as threads:
+
         def prepare(machine):
-            return threads.submit(cluster.command, "node", "drain", machine.number, "--before-stop", 60, machine=machine)
+            return threads.submit(
+                cluster.command, "node", "drain", machine.number, "--before-stop", 60, machine=machine
+            )
 
         waiting = {prepare(machine): machine for machine in (cluster.leader(), cluster.follower())}
         (first,), (second,) = wait(waiting, 30, FIRST_COMPLETED)

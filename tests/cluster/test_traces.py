@@ -44,8 +44,12 @@ def send(device, machine, trace):
     context.check_hostname = False
     connection = http.client.HTTPSConnection(machine.address, 443, timeout=30, context=context)
     path = f"/devices/{device.id}/messages/events?api-version=2021-04-12"
-    connection.request("POST", path, b"x", {
-        "Authorization": device.token(), "iothub-app-traceparent": f"00-{trace}-{secrets.token_hex(8)}-01"})
+    connection.request(
+        "POST",
+        path,
+        b"x",
+        {"Authorization": device.token(), "iothub-app-traceparent": f"00-{trace}-{secrets.token_hex(8)}-01"},
+    )
     assert connection.getresponse().status == 204
     connection.close()
 

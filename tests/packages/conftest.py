@@ -11,7 +11,9 @@ SUITES = ["bookworm", "trixie"]
 
 def pytest_addoption(parser):
     parser.addoption("--files", type=lambda path: Path(path).resolve(), help="directory with the files of the release")
-    parser.addoption("--previous", type=lambda path: Path(path).resolve(), help="directory with the packages of an earlier release")
+    parser.addoption(
+        "--previous", type=lambda path: Path(path).resolve(), help="directory with the packages of an earlier release"
+    )
     parser.addoption("--quick", action="store_true", help="test only the life of the Debian package, on one Debian")
 
 

@@ -12,7 +12,11 @@ HOST = platform.machine()
 DEBIAN_ARCH = {"x86_64": "amd64", "aarch64": "arm64"}
 # Only turns a hang into a failure. Emulated programs on a busy machine are slow.
 LIMIT = 600
-ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive"}
+ENVIRONMENT = {
+    "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin",
+    "HOME": "/root",
+    "DEBIAN_FRONTEND": "noninteractive",
+}
 
 
 def run(*command, **options):
@@ -43,7 +47,15 @@ class Machine:
         run("mount", "--mkdir", "-t", "tmpfs", "tmpfs", folder)
         for name in ("changes", "work", "root"):
             (folder / name).mkdir()
-        run("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={base},upperdir={folder}/changes,workdir={folder}/work", self.root)
+        run(
+            "mount",
+            "-t",
+            "overlay",
+            "overlay",
+            "-o",
+            f"lowerdir={base},upperdir={folder}/changes,workdir={folder}/work",
+            self.root,
+        )
 
     def boot(self):
         # On a host without systemd, nobody creates a control group for the container.
@@ -51,9 +63,22 @@ class Machine:
         shares = [f"--bind-ro={source}:{path}" for path, source in self.shares.items()]
         with open(self.folder / "console", "ab") as console:
             self.container = subprocess.Popen(
-                ["systemd-nspawn", "--boot", f"--directory={self.root}", f"--machine=ironhub-test-{os.getpid()}", "--register=no",
-                 "--private-network", "--link-journal=no", *group, *shares],
-                stdin=subprocess.DEVNULL, stdout=console, stderr=console, env={**os.environ, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"})
+                [
+                    "systemd-nspawn",
+                    "--boot",
+                    f"--directory={self.root}",
+                    f"--machine=ironhub-test-{os.getpid()}",
+                    "--register=no",
+                    "--private-network",
+                    "--link-journal=no",
+                    *group,
+                    *shares,
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=console,
+                stderr=console,
+                env={**os.environ, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
+            )
         self.init = until(self.find_init, "systemd starts")
         until(lambda: self.succeeds("systemctl is-active multi-user.target"), "the machine has booted")
 
@@ -78,7 +103,20 @@ class Machine:
 
     def command(self, script, is_online=False):
         network = [] if is_online else ["--net"]
-        return ["nsenter", f"--target={self.init}", "--mount", "--pid", "--uts", "--ipc", *network, "bash", "-euo", "pipefail", "-c", script]
+        return [
+            "nsenter",
+            f"--target={self.init}",
+            "--mount",
+            "--pid",
+            "--uts",
+            "--ipc",
+            *network,
+            "bash",
+            "-euo",
+            "pipefail",
+            "-c",
+            script,
+        ]
 
     def run(self, script, is_online=False):
         """Runs a script as root. With `is_online`, it uses the network of the host, to download packages."""
@@ -86,7 +124,12 @@ class Machine:
         return run(*self.command(script, is_online), env=ENVIRONMENT | proxies, stdin=subprocess.DEVNULL)
 
     def succeeds(self, script):
-        return subprocess.run(self.command(script), env=ENVIRONMENT, capture_output=True, timeout=LIMIT, check=False).returncode == 0
+        return (
+            subprocess.run(
+                self.command(script), env=ENVIRONMENT, capture_output=True, timeout=LIMIT, check=False
+            ).returncode
+            == 0
+        )
 
     def install(self, *packages):
         """Installs packages with their dependencies. Updates the lists only if they are outdated, which takes seconds."""
@@ -97,5 +140,7 @@ class Machine:
         """Lets the machine install packages of another architecture. QEMU runs their programs, and has to write code for this."""
         if arch != HOST:
             self.run(f"dpkg --add-architecture {DEBIAN_ARCH[arch]} && apt-get update", is_online=True)
-            self.run("mkdir -p /etc/systemd/system/ironhub.service.d && cd /etc/systemd/system/ironhub.service.d\n"
-                     "printf '[Service]\\nMemoryDenyWriteExecute=no\\n' >emulation.conf")
+            self.run(
+                "mkdir -p /etc/systemd/system/ironhub.service.d && cd /etc/systemd/system/ironhub.service.d\n"
+                "printf '[Service]\\nMemoryDenyWriteExecute=no\\n' >emulation.conf"
+            )

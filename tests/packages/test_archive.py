@@ -16,7 +16,9 @@ from machine import DEBIAN_ARCH, ENVIRONMENT, HOST, LIMIT, ROOT, run, until
 def test_archive_and_the_first_steps_of_the_readme_work_without_a_compiler(machine, arch):
     first_terminal = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/start/install.md").read_text(), re.DOTALL)[0]
     # The archive has the program at its top.
-    second_terminal = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1].replace("/target/release", "")
+    second_terminal = re.findall(r"```sh\n(.*?)```", (ROOT / "README.md").read_text(), re.DOTALL)[1].replace(
+        "/target/release", ""
+    )
     assert not machine.succeeds("command -v cc cargo")
     if arch != HOST:
         machine.install(f"libstdc++6:{DEBIAN_ARCH[arch]}")
@@ -43,7 +45,13 @@ def test_archive_and_package_contain_manuals_and_notices(files, arch):
         names = archive.getnames()
         notices = archive.extractfile(f"{folder}/THIRD-PARTY-NOTICES.md").read().decode()
     assert {name.split("/")[0] for name in names} == {folder}
-    for name in ("LICENSE", "man/ironhub.1.gz", "man/ironhub-serve.1.gz", "completions/_ironhub", "systemd/ironhub.service"):
+    for name in (
+        "LICENSE",
+        "man/ironhub.1.gz",
+        "man/ironhub-serve.1.gz",
+        "completions/_ironhub",
+        "systemd/ironhub.service",
+    ):
         assert f"{folder}/{name}" in names
     for text in ("RocksDB", "The LevelDB Authors", "Yann Collet", "Daan Leijen", "Brian Smith", "Tokio Contributors"):
         assert text in notices
@@ -63,7 +71,9 @@ def test_sbom_lists_crates_and_their_native_libraries(files, arch):
 
 def test_checksums_cover_all_files(files):
     checked = run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=files)
-    assert {line.removesuffix(": OK") for line in checked.splitlines()} == {path.name for path in files.iterdir()} - {"SHA256SUMS"}
+    assert {line.removesuffix(": OK") for line in checked.splitlines()} == {path.name for path in files.iterdir()} - {
+        "SHA256SUMS"
+    }
 
 
 def test_chart_uses_the_image_of_the_release(files, arch):

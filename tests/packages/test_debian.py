@@ -19,7 +19,9 @@ def show(machine, name):
 def add_device(machine):
     """Creates a device, which sends a message. Returns its connection string, with the hub's certificate authority."""
     # Older programs do not find the directory of the service.
-    machine.run(f"export IRONHUB_DATA_DIR={DATA}; ironhub device create dev1; ironhub device simulate dev1 --messages 1")
+    machine.run(
+        f"export IRONHUB_DATA_DIR={DATA}; ironhub device create dev1; ironhub device simulate dev1 --messages 1"
+    )
     return read_credentials(machine)
 
 
@@ -43,7 +45,9 @@ def test_life_of_the_package(machine, arch):
     credentials = read_credentials(machine)
 
     process = show(machine, "MainPID")
-    status = dict(line.split(":\t", 1) for line in machine.run(f"cat /proc/{process}/status").splitlines() if ":\t" in line)
+    status = dict(
+        line.split(":\t", 1) for line in machine.run(f"cat /proc/{process}/status").splitlines() if ":\t" in line
+    )
     assert status["Uid"].split()[0] == machine.run("id -u ironhub") != "0"
     assert (int(status["CapEff"], 16), status["NoNewPrivs"]) == (1 << 10, "1"), "only CAP_NET_BIND_SERVICE"
     assert int(machine.run(f"awk '/open files/ {{ print $4 }}' /proc/{process}/limits")) > 1024
@@ -52,7 +56,9 @@ def test_life_of_the_package(machine, arch):
     assert not machine.succeeds(f"runuser -u nobody -- cat {CONFIG}")
     assert "sudo" in machine.run("! runuser -u nobody -- ironhub device list 2>&1")
     assert not machine.succeeds("systemctl is-enabled ironhub-backup.timer")
-    machine.run("test -s /usr/share/man/man1/ironhub.1.gz; . /usr/share/bash-completion/completions/ironhub; complete -p ironhub")
+    machine.run(
+        "test -s /usr/share/man/man1/ironhub.1.gz; . /usr/share/bash-completion/completions/ironhub; complete -p ironhub"
+    )
 
     machine.run("systemctl reload ironhub")
     until(lambda: "certificate reloaded" in machine.run("journalctl --unit ironhub"), "the certificates are reloaded")
@@ -68,7 +74,10 @@ def test_life_of_the_package(machine, arch):
     check_hub(machine, credentials)
 
     assert "/var/lib/ironhub was kept" in machine.run("apt-get purge -y ironhub")
-    assert machine.run("find /etc /usr /var/backups -name '*ironhub*' ! -name emulation.conf ! -name ironhub.service.d") == ""
+    assert (
+        machine.run("find /etc /usr /var/backups -name '*ironhub*' ! -name emulation.conf ! -name ironhub.service.d")
+        == ""
+    )
     machine.run(f"test -s {DATA}/ca.pem")
 
 
@@ -92,16 +101,23 @@ def test_service_recovers_from_a_crash_and_from_a_backup(machine, arch):
     install(machine, arch)
     credentials = add_device(machine)
     machine.run("systemctl kill --signal KILL ironhub")
-    until(lambda: (show(machine, "NRestarts"), show(machine, "ActiveState")) == ("1", "active"), "systemd restarts the hub")
+    until(
+        lambda: (show(machine, "NRestarts"), show(machine, "ActiveState")) == ("1", "active"),
+        "systemd restarts the hub",
+    )
     check_hub(machine, credentials)
 
     machine.run("systemctl enable --now ironhub-backup.timer; systemctl start ironhub-backup.service")
     assert "ironhub-backup.service" in machine.run("systemctl list-timers")
     # All users can read command lines, and the target can contain a token.
-    assert "argv[]=/usr/bin/ironhub backup create ;" in machine.run("systemctl show -p ExecStart ironhub-backup.service")
-    machine.run(f"systemctl stop ironhub\n"
-                f"ironhub backup restore /var/backups/ironhub --data-dir {DATA} --replace\n"
-                "systemctl start ironhub")
+    assert "argv[]=/usr/bin/ironhub backup create ;" in machine.run(
+        "systemctl show -p ExecStart ironhub-backup.service"
+    )
+    machine.run(
+        f"systemctl stop ironhub\n"
+        f"ironhub backup restore /var/backups/ironhub --data-dir {DATA} --replace\n"
+        "systemctl start ironhub"
+    )
     check_hub(machine, credentials)
     assert machine.run("find /var/lib/ironhub ! -user ironhub") == ""
 
@@ -114,8 +130,10 @@ def test_units_are_valid_and_restricted(machine, arch):
     machine.run("systemd-analyze security --threshold=20 ironhub")
 
     # The first node of three must not block `systemctl start`, and with it the boot of its machine.
-    machine.run(f"systemctl stop ironhub; rm -r {DATA}; head -c 32 /dev/urandom | base64 >/etc/ironhub/join-token\n"
-                f"sed -i -E 's/^#(node_id|advertise|join|join_token_file) /\\1 /' {CONFIG}\n"
-                "systemctl start ironhub")
+    machine.run(
+        f"systemctl stop ironhub; rm -r {DATA}; head -c 32 /dev/urandom | base64 >/etc/ironhub/join-token\n"
+        f"sed -i -E 's/^#(node_id|advertise|join|join_token_file) /\\1 /' {CONFIG}\n"
+        "systemctl start ironhub"
+    )
     assert show(machine, "StatusText") == "not ready: the node has not joined its hub yet"
     assert not machine.succeeds("ironhub health")

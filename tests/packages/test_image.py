@@ -16,10 +16,20 @@ def podman(tmp_path):
     """The command for a Podman with a store of its own, which works without systemd."""
     # Podman's default limits can be higher than this machine allows.
     files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    (tmp_path / "containers.conf").write_text(f'[containers]\ndefault_ulimits = ["nofile={files}:{files}", "nproc=4096:4096"]\n')
-    command = ["env", f"CONTAINERS_CONF={tmp_path}/containers.conf", "podman", f"--root={tmp_path}/store",
-               f"--runroot=/run/ironhub-test-{os.getpid()}", "--storage-driver=vfs", "--cgroup-manager=cgroupfs", "--runtime=runc",
-               "--events-backend=none"]
+    (tmp_path / "containers.conf").write_text(
+        f'[containers]\ndefault_ulimits = ["nofile={files}:{files}", "nproc=4096:4096"]\n'
+    )
+    command = [
+        "env",
+        f"CONTAINERS_CONF={tmp_path}/containers.conf",
+        "podman",
+        f"--root={tmp_path}/store",
+        f"--runroot=/run/ironhub-test-{os.getpid()}",
+        "--storage-driver=vfs",
+        "--cgroup-manager=cgroupfs",
+        "--runtime=runc",
+        "--events-backend=none",
+    ]
     yield command
     print(subprocess.run([*command, "logs", "hub"], capture_output=True, text=True, check=False).stderr)
     run(*command, "rm", "--all", "--force")
@@ -28,15 +38,32 @@ def podman(tmp_path):
 
 def is_healthy(podman):
     assert run(*podman, "inspect", "--format={{.State.Status}}", "hub") == "running"
-    return subprocess.run([*podman, "healthcheck", "run", "hub"], capture_output=True, timeout=LIMIT, check=False).returncode == 0
+    return (
+        subprocess.run(
+            [*podman, "healthcheck", "run", "hub"], capture_output=True, timeout=LIMIT, check=False
+        ).returncode
+        == 0
+    )
 
 
 def start(podman, image):
     service = yaml.safe_load((ROOT / "deploy/compose/one-node.yaml").read_text())["services"]["hub"]
     # Docker allows port 443 in the same way, by default.
-    run(*podman, "run", "--detach", "--name=hub", "--network=none", "--sysctl=net.ipv4.ip_unprivileged_port_start=0", "--read-only",
-        "--cap-drop=all", "--security-opt=no-new-privileges", f"--volume={service['volumes'][0]}", "--add-host=hub.test:127.0.0.1",
-        f"--env=IRONHUB_TLS_NAMES={service['environment']['IRONHUB_TLS_NAMES']}", image)
+    run(
+        *podman,
+        "run",
+        "--detach",
+        "--name=hub",
+        "--network=none",
+        "--sysctl=net.ipv4.ip_unprivileged_port_start=0",
+        "--read-only",
+        "--cap-drop=all",
+        "--security-opt=no-new-privileges",
+        f"--volume={service['volumes'][0]}",
+        "--add-host=hub.test:127.0.0.1",
+        f"--env=IRONHUB_TLS_NAMES={service['environment']['IRONHUB_TLS_NAMES']}",
+        image,
+    )
     until(lambda: is_healthy(podman), "the container is healthy")
 
 
@@ -50,9 +77,14 @@ def test_image_becomes_healthy_and_keeps_its_data_in_the_volume(podman, files, a
 
     start(podman, image)
     shell = [*podman, "exec", "hub", "bash", "-ec"]
-    run(*shell, "test -s /usr/local/share/doc/ironhub/THIRD-PARTY-NOTICES.md; test -s /etc/ssl/certs/ca-certificates.crt")
+    run(
+        *shell,
+        "test -s /usr/local/share/doc/ironhub/THIRD-PARTY-NOTICES.md; test -s /etc/ssl/certs/ca-certificates.crt",
+    )
     run(*shell, "ironhub device create dev1; ironhub device simulate dev1 --messages 1")
-    assert "Verification: OK" in run(*shell, "openssl s_client -connect hub.test:443 -verify_hostname hub.test -CAfile data/ca.pem")
+    assert "Verification: OK" in run(
+        *shell, "openssl s_client -connect hub.test:443 -verify_hostname hub.test -CAfile data/ca.pem"
+    )
     run(*podman, "stop", "--time=60", "hub")
     assert run(*podman, "inspect", "--format={{.State.ExitCode}}", "hub") == "0"
 

@@ -50,7 +50,9 @@ def pytest_report_header():
 
 def pytest_configure(config):
     config.addinivalue_line("markers", "one_node(reason): the test does not run against three nodes")
-    config.addinivalue_line("markers", "client_fault(reason): this fault of the client can fail the test, so it is repeated once")
+    config.addinivalue_line(
+        "markers", "client_fault(reason): this fault of the client can fail the test, so it is repeated once"
+    )
 
 
 def pytest_collection_modifyitems(items):

@@ -62,13 +62,17 @@ function openPage() {
   document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
   const path = location.pathname.replace(/^\/console\/?|\/$/g, "");
   const entry = PAGES.find((known) => known.path === path);
-  const notice = (/** @type {string} */ title, /** @type {any} */ text) =>
-    ({ title, command: () => "ironhub status", view: () => [head(title), text] });
+  const notice = (/** @type {string} */ title, /** @type {any} */ text) => ({
+    title,
+    command: () => "ironhub status",
+    view: () => [head(title), text],
+  });
   section = entry?.section ?? path;
   if (!app.access) page = outage(visit, () => sessionCheck.error);
   else if (!app.access.session) page = signIn(() => sessionCheck.refresh());
   else if (!entry) page = notice("This page does not exist.", h("a.link", { href: address("") }, "Show the overview"));
-  else if (!hasRole(entry.role ?? "viewer")) page = notice("You cannot see this page.", needsRole(entry.role, "It needs"));
+  else if (!hasRole(entry.role ?? "viewer"))
+    page = notice("You cannot see this page.", needsRole(entry.role, "It needs"));
   else page = entry.open(visit);
   document.title = `${page.title} · Ironhub`;
   // No input of the previous page may survive in an element of the same kind.
@@ -125,7 +129,11 @@ function switchTheme() {
 
 function find() {
   const pages = MENU.filter(({ role }) => hasRole(role ?? "viewer"));
-  const actions = [hasRole("owner") && ["Create a device", createDevice], ["Switch between light and dark", switchTheme], ["Sign out", signOut]];
+  const actions = [
+    hasRole("owner") && ["Create a device", createDevice],
+    ["Switch between light and dark", switchTheme],
+    ["Sign out", signOut],
+  ];
   openFinder([
     ...pages.map(({ label, path }) => ({ label, note: "page", run: () => go(address(path)) })),
     ...actions.filter(Boolean).map((/** @type {any} */ [label, run]) => ({ label, note: "action", run })),
@@ -134,8 +142,14 @@ function find() {
 
 function showKeys() {
   const keys = [
-    ...(page.keys ?? []), ["/", "find anything"], ["j k", "next and previous row"], ["Enter", "open"], ["Esc", "back"],
-    ...MENU.map(({ key, label }) => [`g ${key}`, label]), ["y", "copy the command"], ["d", "light or dark"],
+    ...(page.keys ?? []),
+    ["/", "find anything"],
+    ["j k", "next and previous row"],
+    ["Enter", "open"],
+    ["Esc", "back"],
+    ...MENU.map(({ key, label }) => [`g ${key}`, label]),
+    ["y", "copy the command"],
+    ["d", "light or dark"],
   ];
   openDialog("Keys", ({ close, draw }) => {
     const toggle = (/** @type {any} */ event) => {
@@ -143,9 +157,21 @@ function showKeys() {
       draw();
     };
     // Speech input types letters, and would trigger them.
-    const choice = h("label.choice", h("input", { type: "checkbox", checked: hasKeys(), onchange: toggle }), "Use these keys");
-    return h("div.form", h("h2", "Keys"), facts("keylist", keys.map(([key, text]) => [h("kbd", key), text])), choice,
-      h("footer", button("Close", close, { style: "primary" })));
+    const choice = h(
+      "label.choice",
+      h("input", { type: "checkbox", checked: hasKeys(), onchange: toggle }),
+      "Use these keys",
+    );
+    return h(
+      "div.form",
+      h("h2", "Keys"),
+      facts(
+        "keylist",
+        keys.map(([key, text]) => [h("kbd", key), text]),
+      ),
+      choice,
+      h("footer", button("Close", close, { style: "primary" })),
+    );
   });
 }
 
@@ -172,9 +198,20 @@ function onKey(event) {
   }
   const goal = isAfterG && MENU.find(({ key }) => key === event.key);
   const back = () => page.parent && (history.state?.isInside ? history.back() : go(page.parent));
-  const copy = () => navigator.clipboard.writeText(focusedCommand ?? page.command()).then(() => announce("Copied the command."));
-  const general = { "/": find, "?": showKeys, j: () => moveFocus(1), k: () => moveFocus(-1), d: switchTheme, y: copy, Escape: back };
-  const action = goal ? () => go(address(goal.path)) : (page.keys?.find(([key]) => key === event.key)?.[2] ?? general[event.key]);
+  const copy = () =>
+    navigator.clipboard.writeText(focusedCommand ?? page.command()).then(() => announce("Copied the command."));
+  const general = {
+    "/": find,
+    "?": showKeys,
+    j: () => moveFocus(1),
+    k: () => moveFocus(-1),
+    d: switchTheme,
+    y: copy,
+    Escape: back,
+  };
+  const action = goal
+    ? () => go(address(goal.path))
+    : (page.keys?.find(([key]) => key === event.key)?.[2] ?? general[event.key]);
   isAfterG = event.key === "g";
   if (!action || (!hasKeys() && event.key !== "Escape")) return;
   event.preventDefault();
@@ -203,27 +240,60 @@ function onFocus(event) {
 function railView() {
   const problems = app.status?.isOld ? [] : (app.status?.data?.problems ?? []);
   const isCritical = problems.some(({ severity }) => severity === "critical");
-  const badge = problems.length > 0 &&
-    h("b", { class: isCritical ? "bad-text" : "warn-text", role: "img", "aria-label": count(problems.length, "problem") }, problems.length);
+  const badge =
+    problems.length > 0 &&
+    h(
+      "b",
+      { class: isCritical ? "bad-text" : "warn-text", role: "img", "aria-label": count(problems.length, "problem") },
+      problems.length,
+    );
   const links = MENU.filter(({ role }) => !role || hasRole(role)).map(({ path, label }) =>
-    h("a", { href: address(path), "aria-current": path === section ? "page" : null }, label, path === "" && badge));
+    h("a", { href: address(path), "aria-current": path === section ? "page" : null }, label, path === "" && badge),
+  );
   const { person, policy, role } = app.access?.session ?? {};
   const theme = document.documentElement.dataset.theme === "dark" ? "Light" : "Dark";
-  return h("header.rail",
-    h("a.skip", { href: "#main", onclick: (event) => (event.preventDefault(), root.querySelector("main").focus()) }, "Skip to the content"),
+  return h(
+    "header.rail",
+    h(
+      "a.skip",
+      { href: "#main", onclick: (event) => (event.preventDefault(), root.querySelector("main").focus()) },
+      "Skip to the content",
+    ),
     brandView(),
     role && [
-      h("button.find", { type: "button", onclick: find, "aria-keyshortcuts": "/" }, "Find anything", h("kbd", { "aria-hidden": true }, "/")),
+      h(
+        "button.find",
+        { type: "button", onclick: find, "aria-keyshortcuts": "/" },
+        "Find anything",
+        h("kbd", { "aria-hidden": true }, "/"),
+      ),
       h("nav", { "aria-label": "Main" }, links),
-      h("div.who", h("strong", app.access.hostname), h("span", `${person ?? `Policy ${policy}`}, ${role}`),
-        h("div.actions", button(theme, switchTheme, { style: "small", name: `${theme} theme` }), button("Sign out", signOut, { style: "small" }))),
-    ]);
+      h(
+        "div.who",
+        h("strong", app.access.hostname),
+        h("span", `${person ?? `Policy ${policy}`}, ${role}`),
+        h(
+          "div.actions",
+          button(theme, switchTheme, { style: "small", name: `${theme} theme` }),
+          button("Sign out", signOut, { style: "small" }),
+        ),
+      ),
+    ],
+  );
 }
 
 function brandView() {
-  return h("a.brand", { href: address("") }, h("svg", { width: 20, height: 20, viewBox: "0 0 20 20", "aria-hidden": true },
-    h("path", { fill: "currentColor", d: "M10 .9 18 5.4v9.2l-8 4.5-8-4.5V5.4z" }),
-    h("path.beam", { d: "M5.6 7.4h8.8M5.6 12.6h8.8M10 7.4v5.2" })), "Ironhub");
+  return h(
+    "a.brand",
+    { href: address("") },
+    h(
+      "svg",
+      { width: 20, height: 20, viewBox: "0 0 20 20", "aria-hidden": true },
+      h("path", { fill: "currentColor", d: "M10 .9 18 5.4v9.2l-8 4.5-8-4.5V5.4z" }),
+      h("path.beam", { d: "M5.6 7.4h8.8M5.6 12.6h8.8M10 7.4v5.2" }),
+    ),
+    "Ironhub",
+  );
 }
 
 /** Says since when the page is old, if any of its data is. */
@@ -232,8 +302,15 @@ function ageView() {
   if (!old.length) return null;
   const since = clock(Math.min(...old.map(({ time }) => time)) + app.clockOffset, 6);
   const error = old.find((resource) => resource.error)?.error;
-  const help = app.status.error && !["", "cluster"].includes(section) && h("a.link", { href: address("cluster") }, "What to do");
-  return h("p.old", h("strong", `This page shows the state of ${since}. `), sentence(error?.message ?? "It waits for the hub."), " ", help);
+  const help =
+    app.status.error && !["", "cluster"].includes(section) && h("a.link", { href: address("cluster") }, "What to do");
+  return h(
+    "p.old",
+    h("strong", `This page shows the state of ${since}. `),
+    sentence(error?.message ?? "It waits for the hub."),
+    " ",
+    help,
+  );
 }
 
 function draw() {
@@ -243,12 +320,22 @@ function draw() {
   const age = ageView();
   const command = focusedCommand ?? page.command();
   const hints = (page.keys ?? []).slice(0, 3).map(([key, text]) => h("span", h("kbd", key), text));
-  render(root, h("div.app", { class: age ? "is-old" : null },
-    railView(),
-    main(h("div.age", { role: "status" }, age), page.view()),
-    h("footer.cli", h("code", { title: command }, command), copyButton(command, "Copy the command"),
-      h("div.keys", hints, button([h("kbd", "?"), "all keys"], showKeys, { style: "plain small" })),
-      h("div.notice", { role: "status" }, app.notice && h("p", sentence(app.notice))))));
+  render(
+    root,
+    h(
+      "div.app",
+      { class: age ? "is-old" : null },
+      railView(),
+      main(h("div.age", { role: "status" }, age), page.view()),
+      h(
+        "footer.cli",
+        h("code", { title: command }, command),
+        copyButton(command, "Copy the command"),
+        h("div.keys", hints, button([h("kbd", "?"), "all keys"], showKeys, { style: "plain small" })),
+        h("div.notice", { role: "status" }, app.notice && h("p", sentence(app.notice))),
+      ),
+    ),
+  );
 }
 
 app.draw = draw;

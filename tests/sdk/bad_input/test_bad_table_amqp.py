@@ -27,10 +27,18 @@ async def test_invalid_token_request_gets_an_error_and_keeps_the_connection(hub,
         ("wrong key", {**TOKEN, "name": name}, device.token(key=other.primary), {401}),
         ("expired", {**TOKEN, "name": name}, device.token(expiry=1), {401}),
         ("another device's token", {**TOKEN, "name": name}, other.token(), {401}),
-        ("another hub", {**TOKEN, "name": "elsewhere.example"}, sas.token("elsewhere.example", device.primary),
-         {401, 404}),
-        ("unknown device", {**TOKEN, "name": "localhost/devices/nobody"},
-         sas.token("localhost/devices/nobody", device.primary), {401, 404}),
+        (
+            "another hub",
+            {**TOKEN, "name": "elsewhere.example"},
+            sas.token("elsewhere.example", device.primary),
+            {401, 404},
+        ),
+        (
+            "unknown device",
+            {**TOKEN, "name": "localhost/devices/nobody"},
+            sas.token("localhost/devices/nobody", device.primary),
+            {401, 404},
+        ),
         ("disabled device", {**TOKEN, "name": f"localhost/devices/{off['deviceId']}"}, off_token, {404}),
         ("no token", {**TOKEN, "name": name}, "", {400, 401}),
         ("not a token", {**TOKEN, "name": name}, "password", {400, 401}),
@@ -83,8 +91,12 @@ def addresses(device, other):
         ("sender", f"{d}//messages/events", missing),
         ("sender", f"{d}/../{other.id}/messages/events", missing),
         ("sender", f"{d}%2F..%2F{other.id}/messages/events", missing),
-        ("sender", "/devices", missing), ("sender", "/", missing), ("sender", "", missing), ("receiver", "", missing),
-        ("sender", "/devices//messages/events", missing), ("sender", "x" * 10_000, missing),
+        ("sender", "/devices", missing),
+        ("sender", "/", missing),
+        ("sender", "", missing),
+        ("receiver", "", missing),
+        ("sender", "/devices//messages/events", missing),
+        ("sender", "x" * 10_000, missing),
         ("sender", f"{d}/messages/devicebound", wrong_role),
         ("receiver", f"{d}/messages/events", wrong_role),
         ("sender", "/messages/devicebound", wrong_role),
@@ -134,9 +146,15 @@ async def test_malformed_message_is_rejected_and_not_stored(hub, device):
         for label, (data, options) in TRANSFERS.items():
             state = await link.send(data, **options)
             # The hub may store unusual messages that it can decode. It must reject the others with a reason.
-            decodable = label in ("empty", "no body", "an unknown section", "sections in the wrong order",
-                                  "a property that is a map", "a property's name that is a number",
-                                  "a batch in a batch")
+            decodable = label in (
+                "empty",
+                "no body",
+                "an unknown section",
+                "sections in the wrong order",
+                "a property that is a map",
+                "a property's name that is a number",
+                "a batch in a batch",
+            )
             if state.descriptor == ACCEPTED and decodable:
                 continue
             if state.descriptor != REJECTED or not state.value or state.value[0] is None:
@@ -155,9 +173,15 @@ async def test_transfers_beyond_credit_wait_or_end_the_link(hub, device):
         # Send much more than the credit in one write, before the hub can grant more. How many transfers exceed the
         # credit depends on the speed of the hub. It must store all of them, or refuse them with an error.
         first = raw.session.next_delivery
-        raw.connection.send(b"".join(
-            frame(raw.session.channel, performative(TRANSFER, link.handle, UInt(number), b"%d" % number, UInt(0), True)
-                  + message(b"x")) for number in range(first, first + 20_000)))
+        raw.connection.send(
+            b"".join(
+                frame(
+                    raw.session.channel,
+                    performative(TRANSFER, link.handle, UInt(number), b"%d" % number, UInt(0), True) + message(b"x"),
+                )
+                for number in range(first, first + 20_000)
+            )
+        )
         raw.session.next_delivery += 20_000
         last = link.transfer(message(b"last"))
         ends = [asyncio.ensure_future(asyncio.shield(one)) for one in (link.detached, raw.session.ended, last)]
@@ -177,8 +201,9 @@ async def test_dispositions_of_unknown_deliveries_are_ignored(hub, device):
         raw = await RawDevice.connect(device)
         link = await raw.c2d()
         for first, last in [(0, None), (7, 900), (5, 2), (2**32 - 1, 3)]:
-            raw.session.perform(DISPOSITION, True, UInt(first), None if last is None else UInt(last), True,
-                                outcome(ACCEPTED))
+            raw.session.perform(
+                DISPOSITION, True, UInt(first), None if last is None else UInt(last), True, outcome(ACCEPTED)
+            )
         raw.session.perform(DISPOSITION, False, UInt(0), UInt(2**31), True, outcome(ACCEPTED))
         raw.session.perform(DISPOSITION, True, UInt(0), None, False, Described(0x29, []))
         telemetry = await raw.telemetry()
@@ -192,8 +217,9 @@ def open_frame():
 
 
 BEGIN_FRAME = frame(0, performative(BEGIN, None, UInt(0), UInt(100), UInt(100)))
-CBS_ATTACH = performative(ATTACH, "l", UInt(0), False, None, None, Described(0x28, []), Described(0x29, ["$cbs"]),
-                          None, None, UInt(0))
+CBS_ATTACH = performative(
+    ATTACH, "l", UInt(0), False, None, None, Described(0x28, []), Described(0x29, ["$cbs"]), None, None, UInt(0)
+)
 OPENED = AMQP + open_frame()
 BEGUN = OPENED + BEGIN_FRAME
 ATTACHED = BEGUN + frame(0, CBS_ATTACH)
@@ -206,7 +232,8 @@ FRAMES = {
     "open with a number as its container": AMQP + frame(0, performative(OPEN, UInt(1))),
     # The hub may accept the next two, so the client sends a close.
     "open on another channel": AMQP + frame(9, performative(OPEN, "bad", "localhost")) + frame(0, performative(CLOSE)),
-    "a maximum frame size below 512": AMQP + frame(0, performative(OPEN, "bad", "localhost", UInt(100)))
+    "a maximum frame size below 512": AMQP
+    + frame(0, performative(OPEN, "bad", "localhost", UInt(100)))
     + frame(0, performative(CLOSE)),
     "begin twice": BEGUN + BEGIN_FRAME,
     "an attach on a channel without a session": OPENED + frame(5, CBS_ATTACH),
@@ -214,15 +241,15 @@ FRAMES = {
     "a channel beyond channel-max": OPENED + frame(65535, performative(BEGIN, None, UInt(0), UInt(1), UInt(1))),
     "a handle that is in use": ATTACHED + frame(0, CBS_ATTACH),
     "a transfer on an unknown handle": BEGUN + frame(0, performative(TRANSFER, UInt(3), UInt(0), b"t") + message(b"x")),
-    "a flow on an unknown handle": BEGUN + frame(0, performative(
-        FLOW, UInt(0), UInt(1), UInt(0), UInt(1), UInt(3), UInt(0), UInt(1))),
+    "a flow on an unknown handle": BEGUN
+    + frame(0, performative(FLOW, UInt(0), UInt(1), UInt(0), UInt(1), UInt(3), UInt(0), UInt(1))),
     "a detach of an unknown handle": BEGUN + frame(0, performative(DETACH, UInt(3), True)),
     "a transfer without a delivery id": ATTACHED + frame(0, performative(TRANSFER, UInt(0)) + message(b"x")),
-    "a continuation of another delivery": ATTACHED + frame(0, performative(
-        TRANSFER, UInt(0), UInt(0), b"t", UInt(0), False, True) + b"x") + frame(0, performative(
-            TRANSFER, UInt(0), UInt(9), b"u", UInt(0), False, False) + b"x"),
-    "a delivery tag of 33 bytes": ATTACHED + frame(
-        0, performative(TRANSFER, UInt(0), UInt(0), b"t" * 33) + message(b"x")),
+    "a continuation of another delivery": ATTACHED
+    + frame(0, performative(TRANSFER, UInt(0), UInt(0), b"t", UInt(0), False, True) + b"x")
+    + frame(0, performative(TRANSFER, UInt(0), UInt(9), b"u", UInt(0), False, False) + b"x"),
+    "a delivery tag of 33 bytes": ATTACHED
+    + frame(0, performative(TRANSFER, UInt(0), UInt(0), b"t" * 33) + message(b"x")),
     "an unknown performative": OPENED + frame(0, performative(0x3F)),
     "a performative that is not a list": OPENED + frame(0, b"\x00\x53\x11\x41"),
     "a symbol as its descriptor": OPENED + frame(0, b"\x00" + encode(Symbol("nobody:begin:list")) + b"\x45"),
@@ -236,8 +263,8 @@ FRAMES = {
     "a frame above the maximum": OPENED + frame(0, performative(CLOSE) + b"x" * 70_000),
     "a list with a wrong length": OPENED + frame(0, b"\x00\x53\x11\xd0\xff\xff\xff\xff\x00\x00\x00\x01"),
     "a list with a wrong count": OPENED + frame(0, b"\x00\x53\x11\xd0\x00\x00\x00\x04\xff\xff\xff\xff"),
-    "an array of four billion nulls": OPENED + frame(
-        0, b"\x00\x53\x11\xc0\x0b\x01\xf0\x00\x00\x00\x05\xff\xff\xff\xff\x40"),
+    "an array of four billion nulls": OPENED
+    + frame(0, b"\x00\x53\x11\xc0\x0b\x01\xf0\x00\x00\x00\x05\xff\xff\xff\xff\x40"),
     "nested descriptors": OPENED + frame(0, b"\x00" * 5000),
     "garbage": OPENED + bytes(range(256)) * 4,
     "a second protocol header": OPENED + AMQP,

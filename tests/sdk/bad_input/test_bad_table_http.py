@@ -25,14 +25,23 @@ LIMIT_BYTES = 262_144
 async def test_invalid_credentials_get_401(hub, device):
     other = hub.device(device.id + "-x")
     off = hub.registry.create(device.id + "-off", status="disabled")
-    operations = {"POST messages/events": b"x", "GET messages/devicebound": b"", "POST files": b'{"blobName":"a"}',
-            "POST files/notifications": b"{}", f"DELETE messages/devicebound/{uuid.uuid4()}": b""}
+    operations = {
+        "POST messages/events": b"x",
+        "GET messages/devicebound": b"",
+        "POST files": b'{"blobName":"a"}',
+        "POST files/notifications": b"{}",
+        f"DELETE messages/devicebound/{uuid.uuid4()}": b"",
+    }
     async with bystander(hub):
         for label, authorization in [
-            ("none", None), ("empty", " "), ("another scheme", "Basic Zm9vOmJhcg=="),
+            ("none", None),
+            ("empty", " "),
+            ("another scheme", "Basic Zm9vOmJhcg=="),
             ("nonsense", "SharedAccessSignature x"),
-            ("wrong key", device.token(key=other.primary)), ("expired", device.token(expiry=1)),
-            ("another device's", other.token()), ("bad encodings", "SharedAccessSignature sr=%zz&sig=%%%&se=x"),
+            ("wrong key", device.token(key=other.primary)),
+            ("expired", device.token(expiry=1)),
+            ("another device's", other.token()),
+            ("bad encodings", "SharedAccessSignature sr=%zz&sig=%%%&se=x"),
         ]:
             for operation, body in operations.items():
                 method, rest = operation.split()
@@ -51,15 +60,22 @@ async def test_invalid_credentials_get_401(hub, device):
 
 
 BATCHES = {
-    "malformed": b'[{"body": "eA=="', "an object": b'{"body": "eA=="}', "a string": b'"eA=="', "null": b"null",
-    "an array of numbers": b"[1, 2]", "an array of arrays": b"[[]]", "no body": b'[{"properties": {}}]',
-    "a number as its body": b'[{"body": 1}]', "not base64": b'[{"body": "%%%"}]',
+    "malformed": b'[{"body": "eA=="',
+    "an object": b'{"body": "eA=="}',
+    "a string": b'"eA=="',
+    "null": b"null",
+    "an array of numbers": b"[1, 2]",
+    "an array of arrays": b"[[]]",
+    "no body": b'[{"properties": {}}]',
+    "a number as its body": b'[{"body": 1}]',
+    "not base64": b'[{"body": "%%%"}]',
     "an invalid flag": b'[{"body": "eA==", "base64Encoded": "x"}]',
     "invalid properties": b'[{"body": "eA==", "properties": [1]}]',
     "a property that is a number": b'[{"body": "eA==", "properties": {"iothub-app-k": 1}}]',
     "an invalid message after valid ones": b'[{"body": "eA=="}, {"body": "eA=="}, {"body": 7}]',
     "not UTF-8": b'[{"body": "\xff"}]',
-    "deep nesting": b"[" * 100_000, "empty": b"",
+    "deep nesting": b"[" * 100_000,
+    "empty": b"",
 }
 
 
@@ -114,8 +130,10 @@ FRAMINGS = {
     "a length that is not a number": (b"Content-Length: ten\r\n\r\nx", {400}),
     "a negative length": (b"Content-Length: -1\r\n\r\nx", {400}),
     "two lengths": (b"Content-Length: 1\r\nContent-Length: 2\r\n\r\nxy", {400}),
-    "a length and chunks": (b"Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
-                            {400, 204}),
+    "a length and chunks": (
+        b"Content-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
+        {400, 204},
+    ),
     "an invalid chunk size": (b"Transfer-Encoding: chunked\r\n\r\nzz\r\nx", {400}),
     "an endless chunk size": (b"Transfer-Encoding: chunked\r\n\r\n" + b"f" * 100 + b"\r\nx", {400, 413}),
     "a chunk without its end": (b"Transfer-Encoding: chunked\r\n\r\n1\r\nxyz\r\n0\r\n\r\n", {400}),
@@ -187,18 +205,28 @@ async def test_slow_requests_do_not_block_others(hub, device):
 async def test_unsupported_requests_are_refused(hub, device):
     async with bystander(hub):
         for method, rest, expected in [
-            ("GET", EVENTS, {404, 405}), ("PUT", EVENTS, {404, 405}), ("DELETE", EVENTS, {404, 405}),
-            ("PATCH", "twin", {401, 404, 405}), ("POST", "messages/devicebound", {401, 403, 404, 405}),
-            ("GET", "messages/nothing", {404}), ("POST", "messages/events/extra", {404, 405}),
-            ("GET", "files", {404, 405}), ("POST", "modules/none/messages/events", {401, 404}),
+            ("GET", EVENTS, {404, 405}),
+            ("PUT", EVENTS, {404, 405}),
+            ("DELETE", EVENTS, {404, 405}),
+            ("PATCH", "twin", {401, 404, 405}),
+            ("POST", "messages/devicebound", {401, 403, 404, 405}),
+            ("GET", "messages/nothing", {404}),
+            ("POST", "messages/events/extra", {404, 405}),
+            ("GET", "files", {404, 405}),
+            ("POST", "modules/none/messages/events", {401, 404}),
             ("POST", "../" + device.id + "/messages/events", {204, 400, 401, 404}),
         ]:
             answer = await by_device(device, method, rest, b"x")
             assert answer.status in expected, (method, rest, answer)
             # A device's token does not authorize requests to the registry or to services.
-        for method, path in [("GET", f"/devices/{device.id}"), ("DELETE", f"/devices/{device.id}"), ("GET", "/devices"),
-                             ("GET", f"/twins/{device.id}"), ("POST", f"/twins/{device.id}/methods"),
-                             ("DELETE", f"/devices/{device.id}/commands")]:
+        for method, path in [
+            ("GET", f"/devices/{device.id}"),
+            ("DELETE", f"/devices/{device.id}"),
+            ("GET", "/devices"),
+            ("GET", f"/twins/{device.id}"),
+            ("POST", f"/twins/{device.id}/methods"),
+            ("DELETE", f"/devices/{device.id}/commands"),
+        ]:
             answer = await call(hub, method, f"{path}?{API}", b"{}", device.token())
             assert answer.status in (401, 403), (method, path, answer)
 
@@ -219,8 +247,17 @@ async def test_invalid_lock_token_settles_nothing(hub, device):
         await service.send(device.id, b"one")
         await service.send(other.id, b"other's")
         lock, foreign = await receive(device), await receive(other)
-        for token in (foreign, str(uuid.uuid4()), str(uuid.UUID(int=0)), lock.upper() + "0", "nonsense", "%00", "..",
-                      "%2e%2e%2f" + lock, "x" * 2000):
+        for token in (
+            foreign,
+            str(uuid.uuid4()),
+            str(uuid.UUID(int=0)),
+            lock.upper() + "0",
+            "nonsense",
+            "%00",
+            "..",
+            "%2e%2e%2f" + lock,
+            "x" * 2000,
+        ):
             for method, rest in (("DELETE", token), ("POST", f"{token}/abandon")):
                 answer = await by_device(device, method, f"messages/devicebound/{rest}")
                 # A text that is not a lock token may also be refused as an unknown path.
@@ -235,7 +272,9 @@ async def test_invalid_lock_token_settles_nothing(hub, device):
             answer = await by_device(device, "DELETE", f"messages/devicebound/{lock}")
             assert answer.status == expected, answer
         assert (await by_device(other, "POST", f"messages/devicebound/{foreign}/abandon")).status == 204
-        assert (await by_device(other, "DELETE", f"messages/devicebound/{foreign}")).status == 412, "lost by the abandon"
+        assert (await by_device(other, "DELETE", f"messages/devicebound/{foreign}")).status == 412, (
+            "lost by the abandon"
+        )
         again = await receive(other)
         assert again != foreign
         await request(hub, "DELETE", f"/devices/{other.id}/commands")
@@ -310,7 +349,8 @@ async def test_invalid_method_calls_are_refused(hub, device):
     right = {"methodName": "m", "payload": None, "responseTimeoutInSeconds": 5, "connectTimeoutInSeconds": 0}
     async with bystander(hub):
         for label, where, body, expected in [
-            ("malformed", path, b'{"methodName": "m"', {400}), ("an array", path, b"[]", {400}),
+            ("malformed", path, b'{"methodName": "m"', {400}),
+            ("an array", path, b"[]", {400}),
             ("empty", path, b"", {400}),
             ("no name", path, {**right, "methodName": None}, {400}),
             ("a number as its name", path, {**right, "methodName": 1}, {400}),

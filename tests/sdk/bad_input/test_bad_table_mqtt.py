@@ -70,10 +70,17 @@ async def test_invalid_packet_closes_at_most_its_connection(hub, device, label, 
 async def test_forbidden_filters_are_refused_individually(hub, device):
     own = f"devices/{device.id}/messages/devicebound/#"
     refused = [
-        "+", "tele/#", "devices/other/messages/devicebound/#", "$SYS/#", f"devices/{device.id}/messages/events/#",
+        "+",
+        "tele/#",
+        "devices/other/messages/devicebound/#",
+        "$SYS/#",
+        f"devices/{device.id}/messages/events/#",
         f"devices/{device.id}x/messages/devicebound/#",
-        f"devices/{device.id}/modules/m/#", "devices/other/modules/m/inputs/#",
-        "$iothub/twin/GET/#", "$iothub/twin/PATCH/properties/reported/#", "$iothub/methods/res/#",
+        f"devices/{device.id}/modules/m/#",
+        "devices/other/modules/m/inputs/#",
+        "$iothub/twin/GET/#",
+        "$iothub/twin/PATCH/properties/reported/#",
+        "$iothub/methods/res/#",
         "$share/group/devices/+/messages/devicebound/#",
     ]
     async with bystander(hub):
@@ -96,8 +103,12 @@ async def test_invalid_method_responses_reach_the_caller(hub, device):
         client = await MqttDevice.login(device)
         assert await client.subscribe("$iothub/methods/POST/#") in ([0], [1])
         for status, body, expected in [
-            ("200", b"not json", (200,)), ("200", b'{"a":', (200,)), ("-3", b"{}", (200,)), ("0", b"", (200,)),
-            ("200", b"x" * 131_073, (413, 502, 400)), ("200", b"\xff\xfe", (200,)),
+            ("200", b"not json", (200,)),
+            ("200", b'{"a":', (200,)),
+            ("-3", b"{}", (200,)),
+            ("0", b"", (200,)),
+            ("200", b"x" * 131_073, (413, 502, 400)),
+            ("200", b"\xff\xfe", (200,)),
         ]:
             call = asyncio.ensure_future(invoke(hub, device.id, "reboot", response=5))
             topic, _, _, _ = await client.message("$iothub/methods/POST/reboot/?$rid=")
@@ -144,7 +155,11 @@ async def test_twin_requests_without_an_id_are_answered_with_an_empty_one(device
 
 async def test_twin_requests_with_odd_topics_do_not_affect_later_ones(hub, device):
     async with bystander(hub):
-        for topic in ("$iothub/twin/GET", "$iothub/twin/PATCH/properties/reported/x", "$iothub/twin/GET/?$rid=" + "r" * 60_000):
+        for topic in (
+            "$iothub/twin/GET",
+            "$iothub/twin/PATCH/properties/reported/x",
+            "$iothub/twin/GET/?$rid=" + "r" * 60_000,
+        ):
             client = await MqttDevice.login(device)
             await client.subscribe("$iothub/twin/res/#")
             client.publish(topic, b"{}", qos=0)

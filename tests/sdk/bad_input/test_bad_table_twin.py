@@ -165,11 +165,16 @@ async def test_invalid_twin_request_over_amqp_gets_an_error(hub, device):
     async with bystander(hub):
         raw = await RawDevice.connect(device)
         twin = await raw.twin()
-        for annotations in ({"operation": "POST"}, {}, {"operation": "PATCH"},
-                            {"operation": "PATCH", "resource": "/tags"},
-                            {"operation": "PATCH", "resource": "/properties/desired"},
-                            {"operation": "PUT", "resource": "/properties/reported"},
-                            {"operation": Long(1)}, {"operation": "get it"}):
+        for annotations in (
+            {"operation": "POST"},
+            {},
+            {"operation": "PATCH"},
+            {"operation": "PATCH", "resource": "/tags"},
+            {"operation": "PATCH", "resource": "/properties/desired"},
+            {"operation": "PUT", "resource": "/properties/reported"},
+            {"operation": Long(1)},
+            {"operation": "get it"},
+        ):
             status, _, body = await twin.ask(b"{}", **annotations)
             assert status in (400, 404, 405), (annotations, status)
             assert "errorCode" in json.loads(body)
@@ -184,20 +189,30 @@ async def test_stale_and_invalid_versions_are_refused(hub, device):
     async with bystander(hub):
         client = await MqttDevice.login(device)
         await client.subscribe("$iothub/twin/res/#")
-        for query, expected in [("&$version=7", 412), ("&$version=1", 204), ("&$version=1", 412), ("&$version=x", 400),
-                                ("&$version=-1", 400), ("&$version=99999999999999999999", 400), ("&$version=2", 204)]:
+        for query, expected in [
+            ("&$version=7", 412),
+            ("&$version=1", 204),
+            ("&$version=1", 412),
+            ("&$version=x", 400),
+            ("&$version=-1", 400),
+            ("&$version=99999999999999999999", 400),
+            ("&$version=2", 204),
+        ]:
             status, _, body = await client.patch({"a": 1}, query)
             assert status == expected, (query, status, body)
         await client.disconnect()
         for etag, expected in [("AAAAAAAAAA8=", 412), ("nonsense", 412), ("*", 200)]:
-            answer = await request(hub, "PATCH", f"/twins/{device.id}", {"tags": {"a": 1}},
-                                   headers={"If-Match": f'"{etag}"'})
+            answer = await request(
+                hub, "PATCH", f"/twins/{device.id}", {"tags": {"a": 1}}, headers={"If-Match": f'"{etag}"'}
+            )
             assert answer.status == expected, answer
         stale = answer.json["etag"]
-        assert (await request(hub, "PATCH", f"/twins/{device.id}", {"tags": {"a": 2}},
-                              headers={"If-Match": f'"{stale}"'})).status == 200
-        answer = await request(hub, "PATCH", f"/twins/{device.id}", {"tags": {"a": 3}},
-                               headers={"If-Match": f'"{stale}"'})
+        assert (
+            await request(hub, "PATCH", f"/twins/{device.id}", {"tags": {"a": 2}}, headers={"If-Match": f'"{stale}"'})
+        ).status == 200
+        answer = await request(
+            hub, "PATCH", f"/twins/{device.id}", {"tags": {"a": 3}}, headers={"If-Match": f'"{stale}"'}
+        )
         assert (answer.status, answer.headers["iothub-errorcode"]) == (412, "PreconditionFailed"), answer
 
 
@@ -205,11 +220,17 @@ async def test_invalid_twin_requests_of_services_are_refused(hub, device):
     path = f"/twins/{device.id}"
     async with bystander(hub):
         for method, where, body, expected in [
-            ("GET", "/twins/nobody", None, 404), ("PATCH", "/twins/nobody", {"tags": {}}, 404),
-            ("GET", f"{path}/modules/none", None, 404), ("PATCH", path, b"[]", 400), ("PATCH", path, b"", 400),
-            ("PATCH", path, {"tags": 1}, 400), ("PATCH", path, {"properties": 1}, 400),
-            ("PATCH", path, {"properties": {"desired": "x"}}, 400), ("PUT", path, {"tags": []}, 400),
-            ("DELETE", path, None, 405), ("POST", path, b"{}", 405),
+            ("GET", "/twins/nobody", None, 404),
+            ("PATCH", "/twins/nobody", {"tags": {}}, 404),
+            ("GET", f"{path}/modules/none", None, 404),
+            ("PATCH", path, b"[]", 400),
+            ("PATCH", path, b"", 400),
+            ("PATCH", path, {"tags": 1}, 400),
+            ("PATCH", path, {"properties": 1}, 400),
+            ("PATCH", path, {"properties": {"desired": "x"}}, 400),
+            ("PUT", path, {"tags": []}, 400),
+            ("DELETE", path, None, 405),
+            ("POST", path, b"{}", 405),
         ]:
             answer = await request(hub, method, where, body)
             allowed = (404, 405) if expected == 405 else (expected,)

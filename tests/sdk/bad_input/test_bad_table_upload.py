@@ -59,14 +59,40 @@ def files_with(hub, content):
 
 
 # The hub must refuse each of these names, or store the blob below the device's own path.
-NAMES = ["../{other}/file", "../../../../tmp/escaped", "..", ".", "a/../../{other}/file", "a/../../../x",
-         "/etc/escaped", "//host/share",
-         "..\\{other}\\file", "C:\\escaped", "\\\\host\\share", "%2e%2e/{other}/file", "%2e%2e%2f{other}%2ffile",
-         "%252e%252e/x",
-         "a\0b", "a\nb", "a\r\nSet-Cookie: x", "\x7f", "file.", "file ", "CON", "a//b", "a/./b", "x" * 1025,
-         "ä/€/😀",
-         "?sig=x", "#x", "&a=b",
-         ".lock", "~/x", "a\u2024\u2024/b", "\u202egpj.exe"]
+NAMES = [
+    "../{other}/file",
+    "../../../../tmp/escaped",
+    "..",
+    ".",
+    "a/../../{other}/file",
+    "a/../../../x",
+    "/etc/escaped",
+    "//host/share",
+    "..\\{other}\\file",
+    "C:\\escaped",
+    "\\\\host\\share",
+    "%2e%2e/{other}/file",
+    "%2e%2e%2f{other}%2ffile",
+    "%252e%252e/x",
+    "a\0b",
+    "a\nb",
+    "a\r\nSet-Cookie: x",
+    "\x7f",
+    "file.",
+    "file ",
+    "CON",
+    "a//b",
+    "a/./b",
+    "x" * 1025,
+    "ä/€/😀",
+    "?sig=x",
+    "#x",
+    "&a=b",
+    ".lock",
+    "~/x",
+    "a\u2024\u2024/b",
+    "\u202egpj.exe",
+]
 
 
 async def test_blob_name_cannot_leave_the_path_of_the_device(hub, device):
@@ -102,16 +128,24 @@ async def test_signature_is_valid_only_for_its_blob(hub, device):
         given = await uploaded(device, "mine.txt", b"mine")
         container, query = given["containerName"], given["sasToken"]
         for path in (
-            f"/{container}/{other.id}/file", f"/{container}/{device.id}/../{other.id}/file",
-            f"/{container}/{device.id}/%2e%2e/{other.id}/file", f"/{container}/{device.id}%2F..%2F{other.id}%2Ffile",
+            f"/{container}/{other.id}/file",
+            f"/{container}/{device.id}/../{other.id}/file",
+            f"/{container}/{device.id}/%2e%2e/{other.id}/file",
+            f"/{container}/{device.id}%2F..%2F{other.id}%2Ffile",
             f"/{container}/{device.id}/mine.txt/../../{other.id}/file",
             f"/{container}/{device.id}/..%5C{other.id}%5Cfile",
-            f"/{container}/{device.id}/mine.txt%00{other.id}/file", f"/{container}//{other.id}/file",
+            f"/{container}/{device.id}/mine.txt%00{other.id}/file",
+            f"/{container}//{other.id}/file",
             f"//{container}/{other.id}/file",
-            f"/{container}/{device.id}/mine.txt/", f"/{container}/{device.id}/MINE.TXT", f"/{container}",
+            f"/{container}/{device.id}/mine.txt/",
+            f"/{container}/{device.id}/MINE.TXT",
+            f"/{container}",
             f"/{container}/",
-            f"/other/{device.id}/mine.txt", f"/{container}/{device.id}/%zz", f"/{container}/../../../../etc/passwd",
-            f"/{container}/{device.id}/mine.txt%", f"/{container}/{device.id}/%c0%ae%c0%ae/x",
+            f"/other/{device.id}/mine.txt",
+            f"/{container}/{device.id}/%zz",
+            f"/{container}/../../../../etc/passwd",
+            f"/{container}/{device.id}/mine.txt%",
+            f"/{container}/{device.id}/%c0%ae%c0%ae/x",
         ):
             for method in ("PUT", "GET", "DELETE", "HEAD"):
                 http = await Http.open(hub)
@@ -133,14 +167,21 @@ async def test_changed_signature_is_refused(hub, device):
         fields = dict(part.split("=", 1) for part in given["sasToken"].lstrip("?").split("&"))
         assert {"sv", "sr", "sig", "se", "sp"} <= set(fields)
         changes = {
-            "no signature": {"sig": None}, "an empty signature": {"sig": ""},
+            "no signature": {"sig": None},
+            "an empty signature": {"sig": ""},
             "another signature": {"sig": "A" * 43 + "%3D"},
-            "an invalid signature": {"sig": "%zz"}, "another blob's signature": dict(
-                part.split("=", 1) for part in another["sasToken"].lstrip("?").split("&") if part.startswith("sig=")),
-            "a later expiry": {"se": "2099-01-01T00%3A00%3A00Z"}, "no expiry": {"se": None},
+            "an invalid signature": {"sig": "%zz"},
+            "another blob's signature": dict(
+                part.split("=", 1) for part in another["sasToken"].lstrip("?").split("&") if part.startswith("sig=")
+            ),
+            "a later expiry": {"se": "2099-01-01T00%3A00%3A00Z"},
+            "no expiry": {"se": None},
             "an expiry in the past": {"se": "2001-01-01T00%3A00%3A00Z"},
-            "more permissions": {"sp": "racwdl"}, "no permissions": {"sp": None}, "another scope": {"sr": "c"},
-            "no scope": {"sr": None}, "another version": {"sv": "1999-01-01"},
+            "more permissions": {"sp": "racwdl"},
+            "no permissions": {"sp": None},
+            "another scope": {"sr": "c"},
+            "no scope": {"sr": None},
+            "another version": {"sv": "1999-01-01"},
         }
         for label, change in changes.items():
             if label == "an expiry in the past" or all(fields.get(name) != value for name, value in change.items()):
@@ -149,8 +190,10 @@ async def test_changed_signature_is_refused(hub, device):
                     assert answer.status in (400, 401, 403, 404), (label, method, answer)
         answer = await put(hub, address(given, sig="A" * 43 + "%3D"), b"x")
         assert answer.status == 403 and b"AuthenticationFailed" in answer.body, answer
-        for where in (address(given).split("?")[0],
-                      f"/{given['containerName']}?restype=container&comp=list{given['sasToken'].replace('?', '&')}"):
+        for where in (
+            address(given).split("?")[0],
+            f"/{given['containerName']}?restype=container&comp=list{given['sasToken'].replace('?', '&')}",
+        ):
             assert (await call(hub, "GET", where)).status in (400, 401, 403, 404, 405), where
         answer = await call(hub, "PUT", address(given).split("?")[0], b"x", device.token())
         assert answer.status in (400, 401, 403, 404), answer
@@ -159,14 +202,16 @@ async def test_changed_signature_is_refused(hub, device):
 
 
 BLOCK_LISTS = {
-    "malformed": b"<BlockList><Latest>AA==</Latest>", "empty": b"", "another document": b"<Other/>", "not XML": b"{}",
+    "malformed": b"<BlockList><Latest>AA==</Latest>",
+    "empty": b"",
+    "another document": b"<Other/>",
+    "not XML": b"{}",
     "an unknown block": b"<BlockList><Latest>eA==</Latest></BlockList>",
     "an invalid id": b"<BlockList><Latest>%%</Latest></BlockList>",
-    "entities":
-        b'<!DOCTYPE x [<!ENTITY a "aaaaaaaaaa"><!ENTITY b "&a;&a;&a;&a;">]><BlockList><Latest>&b;</Latest></BlockList>',
-    "an external entity":
-        b'<!DOCTYPE x [<!ENTITY a SYSTEM "file:///etc/passwd">]><BlockList><Latest>&a;</Latest></BlockList>',
-    "deep nesting": b"<BlockList>" * 50_000, "not UTF-8": b"<BlockList><Latest>\xff\xfe</Latest></BlockList>",
+    "entities": b'<!DOCTYPE x [<!ENTITY a "aaaaaaaaaa"><!ENTITY b "&a;&a;&a;&a;">]><BlockList><Latest>&b;</Latest></BlockList>',
+    "an external entity": b'<!DOCTYPE x [<!ENTITY a SYSTEM "file:///etc/passwd">]><BlockList><Latest>&a;</Latest></BlockList>',
+    "deep nesting": b"<BlockList>" * 50_000,
+    "not UTF-8": b"<BlockList><Latest>\xff\xfe</Latest></BlockList>",
 }
 
 
@@ -208,16 +253,26 @@ async def test_incomplete_upload_creates_no_blob(hub, device):
         slow.writer.transport.abort()
         assert (await get(hub, given)).body == b"whole"
         assert (await put(hub, address(given), b"again", If_None_Match="*")).status == 409
-        for range_, statuses in [("bytes=1-2", {206}), ("bytes=9-", {416}), ("bytes=5-2", {200, 400, 416}),
-                                 ("lines=1", {200, 400, 416}),
-                                 ("bytes=" + "9" * 40 + "-", {200, 400, 416})]:
+        for range_, statuses in [
+            ("bytes=1-2", {206}),
+            ("bytes=9-", {416}),
+            ("bytes=5-2", {200, 400, 416}),
+            ("lines=1", {200, 400, 416}),
+            ("bytes=" + "9" * 40 + "-", {200, 400, 416}),
+        ]:
             answer = await call(hub, "GET", address(given), Range=range_)
             assert answer.status in statuses, (range_, answer)
 
 
 REQUESTS = {
-    "malformed": b'{"blobName": "x"', "an array": b"[]", "empty": b"", "no name": b"{}", "null": b'{"blobName": null}',
-    "a number": b'{"blobName": 1}', "an empty name": b'{"blobName": ""}', "not UTF-8": b'{"blobName": "\xff"}',
+    "malformed": b'{"blobName": "x"',
+    "an array": b"[]",
+    "empty": b"",
+    "no name": b"{}",
+    "null": b'{"blobName": null}',
+    "a number": b'{"blobName": 1}',
+    "an empty name": b'{"blobName": ""}',
+    "not UTF-8": b'{"blobName": "\xff"}',
     "deep nesting": b"[" * 50_000,
 }
 
@@ -237,7 +292,9 @@ async def test_invalid_upload_requests_are_refused(hub, device):
         given += await asyncio.gather(*(storage_info(device, f"further{number}") for number in range(3)))
         for upload in given[:3]:
             answer = await notify(device, upload["correlationId"], success=False)
-            assert (answer.status, answer.headers["iothub-errorcode"]) == (400, "ExpiredFileUploadCorrelationId"), answer
+            assert (answer.status, answer.headers["iothub-errorcode"]) == (400, "ExpiredFileUploadCorrelationId"), (
+                answer
+            )
         for upload in given[3:]:
             answer = await notify(device, upload["correlationId"], success=False)
             assert answer.status in (200, 204), answer
@@ -249,14 +306,24 @@ async def test_invalid_upload_notifications_are_refused(hub, device):
     async with bystander(hub):
         given = await uploaded(device, "file", b"x")
         for label, body in {
-            "malformed": b'{"correlationId": ', "an array": b"[]", "empty": b"", "no id": b'{"isSuccess": true}',
+            "malformed": b'{"correlationId": ',
+            "an array": b"[]",
+            "empty": b"",
+            "no id": b'{"isSuccess": true}',
             "a number as its id": b'{"correlationId": 1, "isSuccess": true}',
             "a text as its success": b'{"correlationId": "x", "isSuccess": "maybe"}',
         }.items():
             answer = await by_device(device, "POST", "files/notifications", body, Content_Type="application/json")
             assert answer.status == 400, (label, answer)
-        for correlation in ("unknown", "", "../../x", "x" * 5000, "\0", given["correlationId"] + "x",
-                            given["correlationId"].swapcase() + "-"):
+        for correlation in (
+            "unknown",
+            "",
+            "../../x",
+            "x" * 5000,
+            "\0",
+            given["correlationId"] + "x",
+            given["correlationId"].swapcase() + "-",
+        ):
             answer = await notify(device, correlation)
             assert answer.status == 400, (correlation, answer)
         answer = await notify(other, given["correlationId"])

@@ -27,15 +27,21 @@ FRAMES = {
     "a reserved control opcode": (lambda ws: ws.frame(11, b"x"), {1002}),
     "a reserved bit": (lambda ws: bytes([0xC2]) + ws.frame(BINARY, b"x")[1:], {1002}),
     "a continuation of nothing": (lambda ws: ws.frame(0, b"x"), {1002}),
-    "a new message within another": (lambda ws: ws.frame(BINARY, b"x", final=False) + ws.frame(BINARY, b"y"),
-                                     {1000, 1002}),
+    "a new message within another": (
+        lambda ws: ws.frame(BINARY, b"x", final=False) + ws.frame(BINARY, b"y"),
+        {1000, 1002},
+    ),
     "a ping in two parts": (lambda ws: ws.frame(PING, b"x", final=False), {1002}),
     "a ping of 126 bytes": (lambda ws: ws.frame(PING, b"x" * 126), {1002}),
     "a close of one byte": (lambda ws: ws.frame(CLOSE, b"x"), {1002}),
-    "a frame of four gigabytes": (lambda ws: bytes([0x82, 0xFF]) + struct.pack(">Q", 2**32) + b"mask" + b"x" * 100,
-                                  {1000, 1002, 1009}),
-    "a length with its highest bit": (lambda ws: bytes([0x82, 0xFF]) + struct.pack(">Q", 2**63) + b"mask",
-                                      {1002, 1009}),
+    "a frame of four gigabytes": (
+        lambda ws: bytes([0x82, 0xFF]) + struct.pack(">Q", 2**32) + b"mask" + b"x" * 100,
+        {1000, 1002, 1009},
+    ),
+    "a length with its highest bit": (
+        lambda ws: bytes([0x82, 0xFF]) + struct.pack(">Q", 2**63) + b"mask",
+        {1002, 1009},
+    ),
     "garbage": (lambda ws: b"\xff" * 64, {1002, 1009, 1007}),
 }
 
@@ -57,9 +63,12 @@ async def test_invalid_frame_closes_only_its_connection(hub, label, protocol):
 
 
 UPGRADE = {
-    "Host": "localhost", "Upgrade": "websocket", "Connection": "Upgrade",
+    "Host": "localhost",
+    "Upgrade": "websocket",
+    "Connection": "Upgrade",
     "Sec-WebSocket-Key": "AAAAAAAAAAAAAAAAAAAAAA==",
-    "Sec-WebSocket-Version": "13", "Sec-WebSocket-Protocol": "mqtt",
+    "Sec-WebSocket-Version": "13",
+    "Sec-WebSocket-Protocol": "mqtt",
 }
 PATH = "/$iothub/websocket"
 # (method, path, changed headers) -> status
@@ -115,8 +124,9 @@ async def test_subprotocol_is_returned_in_the_clients_spelling(hub):
 async def test_mqtt_packets_can_be_split_over_frames(hub, device, size):
     socket = await WebSocket.open(hub, "mqtt")
     client = MqttDevice(socket, socket)
-    connect = packet(0x10,
-                     text("MQTT") + b"\x04\xc2\x00\x3c" + text(device.id) + text(device.user) + text(device.token()))
+    connect = packet(
+        0x10, text("MQTT") + b"\x04\xc2\x00\x3c" + text(device.id) + text(device.user) + text(device.token())
+    )
     data = connect + b"\xc0\x00" + packet(0x32, text(device.topic) + b"\x00\x05" + b"x" * 5000)
     parts = [data[at : at + size] for at in range(0, len(data), size)]
     _, acknowledged = client.register(5)
@@ -125,8 +135,9 @@ async def test_mqtt_packets_can_be_split_over_frames(hub, device, size):
         if number % 3 < 2:
             socket.write(part)
         else:
-            socket.writer.write(socket.frame(BINARY, part[:1], final=False) + socket.frame(PING, b"?")
-                                + socket.frame(0, part[1:]))
+            socket.writer.write(
+                socket.frame(BINARY, part[:1], final=False) + socket.frame(PING, b"?") + socket.frame(0, part[1:])
+            )
     await asyncio.wait_for(acknowledged, LIMIT)
     # One pong may answer several pings (RFC 6455 5.5.3).
     assert bool(len(parts) // 3) <= socket.pongs <= len(parts) // 3

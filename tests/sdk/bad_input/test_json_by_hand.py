@@ -22,7 +22,7 @@ async def call(client, body, response=b""):
     path = f"/twins/{client.device.id}/methods"
     request_task = asyncio.ensure_future(request(client.device.hub, "POST", path, body))
     topic, payload, _, _ = await client.message(METHOD)
-    client.publish(f"$iothub/methods/res/200/{topic[topic.index('?'):]}", response, qos=0)
+    client.publish(f"$iothub/methods/res/200/{topic[topic.index('?') :]}", response, qos=0)
     result = await request_task
     assert result.status == 200, result
     return payload, result.json["payload"]
@@ -40,10 +40,17 @@ async def test_payloads_reach_the_device_as_strict_json(device):
         assert received == expected, body
 
 
-@pytest.mark.parametrize("response, expected", [
-    (b"'Door was locked.'", "Door was locked."), (b'"done"\0', "done"), (b"{'ok':1,}\0\0", {"ok": 1}), (b"OK", "OK"),
-    (b"\0", None), (b"", None),
-])
+@pytest.mark.parametrize(
+    "response, expected",
+    [
+        (b"'Door was locked.'", "Door was locked."),
+        (b'"done"\0', "done"),
+        (b"{'ok':1,}\0\0", {"ok": 1}),
+        (b"OK", "OK"),
+        (b"\0", None),
+        (b"", None),
+    ],
+)
 async def test_method_response_may_be_lenient_json_or_text(device, response, expected):
     client = await connect(device)
     assert (await call(client, {"methodName": "reboot"}, response))[1] == expected

@@ -57,8 +57,12 @@ def test_responses_match_the_openapi_document(hub):
         end, first = time.monotonic() + BUDGET / len(supported), True
 
         @hypothesis.settings(
-            max_examples=EXAMPLES, deadline=None, database=None, derandomize=True,
-            suppress_health_check=list(hypothesis.HealthCheck), phases=[hypothesis.Phase.generate],
+            max_examples=EXAMPLES,
+            deadline=None,
+            database=None,
+            derandomize=True,
+            suppress_health_check=list(hypothesis.HealthCheck),
+            phases=[hypothesis.Phase.generate],
         )
         @hypothesis.given(case=operation.as_strategy(), existing=strategies.booleans())
         def send(case, existing):
@@ -69,12 +73,17 @@ def test_responses_match_the_openapi_document(hub):
             if existing:
                 use_existing(case, device.id)
             answer = case.call(
-                base_url="https://localhost", session=session, verify=hub.ca, timeout=60,
-                headers={"Authorization": owner})
+                base_url="https://localhost",
+                session=session,
+                verify=hub.ca,
+                timeout=60,
+                headers={"Authorization": owner},
+            )
             sent += 1
             statuses.add(answer.status_code)
-            message = (f"{operation.label} answered {answer.status_code} {answer.text[:300]}\n"
-                       f"{case.as_curl_command()[:2000]}")
+            message = (
+                f"{operation.label} answered {answer.status_code} {answer.text[:300]}\n{case.as_curl_command()[:2000]}"
+            )
             assert answer.status_code < 500, message
             assert str(answer.status_code) in documented(document, operation), message
             if answer.status_code >= 400 and answer.content:

@@ -36,19 +36,31 @@ REFUSED = [
     ("PUT /enrollmentGroups/g", KEYS | {"maxDevice": 10}, "use maxDevices"),
     ("PUT /enrollments/e", KEYS | {"status": "disabled"}, "use provisioningStatus"),
     ("PUT /devices/new", {"deviceId": "new", "state": "disabled"}, "use status"),
-    ("PUT /devices/new", {"deviceId": "new", "authentification": {"type": "certificateAuthority"}}, "use authentication"),
+    (
+        "PUT /devices/new",
+        {"deviceId": "new", "authentification": {"type": "certificateAuthority"}},
+        "use authentication",
+    ),
     ("PUT /devices/{}/modules/m", {"authentification": {"type": "certificateAuthority"}}, "use authentication"),
     ("PUT /devices/new", {"authentication": {"typ": "certificateAuthority"}}, "use type"),
     ("PUT /devices/new", {"capabilities": {"iot_edge": True}}, "use iotEdge"),
     ("PUT /devices/{}/modules/m", {"authentication": {"symetricKey": {"primaryKey": "A" * 44}}}, "use symmetricKey"),
     ("POST /devices", [{"id": "new", "importMod": "create"}], "use importMode"),
     ("POST /devices", [{"id": "new", "importMode": "delete", "module": "m"}], "use moduleId"),
-    ("POST /devices", [{"id": "new", "importMode": "create", "authentication": {"symmetricKey": {"primary_key": "A" * 44}}}], "use primaryKey"),
+    (
+        "POST /devices",
+        [{"id": "new", "importMode": "create", "authentication": {"symmetricKey": {"primary_key": "A" * 44}}}],
+        "use primaryKey",
+    ),
     ("PUT /enrollmentGroups/g", KEYS | {"reprovisionPolicy": {"updateHubAsignment": False}}, "use updateHubAssignment"),
     ("PUT /enrollmentGroups/g", KEYS | {"initialTwin": {"properties": {"desire": {"a": 1}}}}, "use desired"),
     ("PUT /jobs/v2/later", JOB | {"queryCondition": "tags.b = 1", "startTim": "2099-01-01T00:00:00Z"}, "use startTime"),
     ("PUT /jobs/v2/some", JOB | {"queryConditions": "tags.b = 1"}, "use queryCondition"),
-    ("POST /jobs/create", {"type": "export", "outputBlobContainerUri": "https://example.test/c?sig=a", "excludeKeyInExport": True}, "use excludeKeysInExport"),
+    (
+        "POST /jobs/create",
+        {"type": "export", "outputBlobContainerUri": "https://example.test/c?sig=a", "excludeKeyInExport": True},
+        "use excludeKeysInExport",
+    ),
     ("POST /twins/{}/methods", {"methodName": "erase", "paylod": {"only": "logs"}}, "use payload"),
     ("PATCH /twins/{}", {"tag": {"a": 1}}, "use tags"),
     ("PATCH /twins/{}", {"desired": {"a": 1}}, "member of properties"),
@@ -63,12 +75,31 @@ def test_unknown_member_is_refused(hub, device, line, body, text):
 
 
 def test_names_can_have_any_letter_case(hub, device):
-    stored = put(hub, {"Routes": [{"Name": "r", "Source": "DeviceMessages", "Condition": "a = 'b'",
-                                   "EndpointNames": ["events"], "IsEnabled": True}]}).json
+    stored = put(
+        hub,
+        {
+            "Routes": [
+                {
+                    "Name": "r",
+                    "Source": "DeviceMessages",
+                    "Condition": "a = 'b'",
+                    "EndpointNames": ["events"],
+                    "IsEnabled": True,
+                }
+            ]
+        },
+    ).json
     assert stored["routes"] == [ROUTE | {"condition": "a = 'b'"}]
     body = {"Content": {"DeviceContent": SETTINGS}, "TargetCondition": "tags.a = 1", "Priority": 3}
     stored = hub.registry.request("PUT", "/configurations/capitals", body).json
-    assert (stored["content"], stored["targetCondition"], stored["priority"]) == ({"deviceContent": SETTINGS}, "tags.a = 1", 3)
+    assert (stored["content"], stored["targetCondition"], stored["priority"]) == (
+        {"deviceContent": SETTINGS},
+        "tags.a = 1",
+        3,
+    )
     module = device.add_module("m")
     body = {"policyKey": "primaryKey", "devices": [{"id": device.id, "ModuleId": "m"}]}
-    assert hub.registry.request("POST", "/devices/keys/regenerate", body).json["rotatedKeys"][0]["moduleId"] == module.module
+    assert (
+        hub.registry.request("POST", "/devices/keys/regenerate", body).json["rotatedKeys"][0]["moduleId"]
+        == module.module
+    )

@@ -77,7 +77,8 @@ def local_console(data, *flags):
 def sdk_device(device):
     """The device, connected with the Python SDK."""
     client = IoTHubDeviceClient.create_from_connection_string(
-        device.connection_string, server_verification_cert=Path(device.hub.ca).read_text())
+        device.connection_string, server_verification_cert=Path(device.hub.ca).read_text()
+    )
     client.connect()
     try:
         yield client
@@ -106,7 +107,9 @@ class Person:
         self.page.on("request", self.on_request)
 
     def on_console(self, message):
-        is_expected = "Failed to load resource" in message.text and any(str(it) in message.text for it in self.expected_failures)
+        is_expected = "Failed to load resource" in message.text and any(
+            str(it) in message.text for it in self.expected_failures
+        )
         if message.type == "error" and not is_expected:
             self.problems.append(f"{message.text} at {message.location['url']}")
 
@@ -161,16 +164,23 @@ class Person:
 
     def sees(self, text, within="body"):
         """Waits for a text, in a selector or in the section with this name."""
-        place = self.page.get_by_role("region", name=within, exact=True) if within[0].isupper() else self.page.locator(within)
+        place = (
+            self.page.get_by_role("region", name=within, exact=True)
+            if within[0].isupper()
+            else self.page.locator(within)
+        )
         expect(place).to_contain_text(text)
 
     def request(self, method, path, body=None, headers=None):
         """Sends a request as a script of the page would; returns the status and the text."""
-        return self.page.evaluate("""async ([method, path, body, more]) => {
+        return self.page.evaluate(
+            """async ([method, path, body, more]) => {
             const headers = { ...more, "ironhub-token": localStorage.getItem("ironhub-token") ?? "" };
             const response = await fetch(path, { method, headers, body: body && JSON.stringify(body) });
             return [response.status, await response.text()];
-        }""", [method, path, body, headers])
+        }""",
+            [method, path, body, headers],
+        )
 
     def check(self, name):
         """Checks the screen: accessibility in both themes, the width on a phone, and its commands."""
@@ -181,7 +191,9 @@ class Person:
         for theme, options in (("dark", {"runOnly": ["color-contrast", "link-in-text-block"]}), ("light", {})):
             self.page.emulate_media(color_scheme=theme)
             expect(self.page.locator("html")).to_have_attribute("data-theme", theme)
-            violations = self.page.evaluate("options => axe.run({ ...options, resultTypes: ['violations'] })", options)["violations"]
+            violations = self.page.evaluate("options => axe.run({ ...options, resultTypes: ['violations'] })", options)[
+                "violations"
+            ]
             self.take_picture(f"{name}-{theme}")
             found = [(it["id"], it["nodes"][0]["html"][:200], it["nodes"][0]["failureSummary"]) for it in violations]
             assert not found, f"{name}, {theme}: {found}"
@@ -201,7 +213,16 @@ class Person:
             .map((element) => element.dataset.command ?? element.textContent)""")
         for text in {part for it in commands for part in re.split(r" \| xargs .*? -n 1 ", it)} - checked_commands:
             program, *arguments = shlex.split(text + " dev1" if text.endswith(" --") else text)
-            result = subprocess.run([os.environ["IRONHUB_BIN"], *arguments], env={"IRONHUB_DATA_DIR": "/nonexistent"},
-                                    stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60, check=False)
-            assert program == "ironhub" and ("no hub found" in result.stderr or result.returncode != 2), f"{text}: {result.stderr}"
+            result = subprocess.run(
+                [os.environ["IRONHUB_BIN"], *arguments],
+                env={"IRONHUB_DATA_DIR": "/nonexistent"},
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=60,
+                check=False,
+            )
+            assert program == "ironhub" and ("no hub found" in result.stderr or result.returncode != 2), (
+                f"{text}: {result.stderr}"
+            )
             checked_commands.add(text)

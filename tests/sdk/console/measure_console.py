@@ -15,17 +15,37 @@ LIMIT_SECONDS = 1
 ROWS = "tbody tr"
 # The address of each page, and an element that shows its result.
 PAGES = [
-    ("", ".pulse"), ("devices", ROWS), ("devices?q=cool-00012", ROWS), ("devices?q=site:s7", ROWS), ("devices?q=is:connected", ROWS),
-    ("devices?q=is:offline", ROWS), ("devices?q=serial:n1234", ROWS), ("devices?q=firmware<4.3", ROWS), ("devices?q=*01234", ROWS),
-    ("device?id=watched", ".stream li"), ("messages", ROWS), ("messages?id=m-1", ROWS), ("routes", ROWS), ("jobs", ".empty"),
-    ("cluster", ".cells"), ("access", ROWS), ("settings", ROWS),
+    ("", ".pulse"),
+    ("devices", ROWS),
+    ("devices?q=cool-00012", ROWS),
+    ("devices?q=site:s7", ROWS),
+    ("devices?q=is:connected", ROWS),
+    ("devices?q=is:offline", ROWS),
+    ("devices?q=serial:n1234", ROWS),
+    ("devices?q=firmware<4.3", ROWS),
+    ("devices?q=*01234", ROWS),
+    ("device?id=watched", ".stream li"),
+    ("messages", ROWS),
+    ("messages?id=m-1", ROWS),
+    ("routes", ROWS),
+    ("jobs", ".empty"),
+    ("cluster", ".cells"),
+    ("access", ROWS),
+    ("settings", ROWS),
 ]
 
 
 def create_devices(hub):
     def create(start):
-        items = [{"id": f"cool-{n:07}", "importMode": "create", "tags": {"site": f"s{n % 1000}", "serial": f"n{n}"},
-                  "properties": {"reported": {"firmware": f"4.{n % 12}"}}} for n in range(start, min(start + 100, DEVICES))]
+        items = [
+            {
+                "id": f"cool-{n:07}",
+                "importMode": "create",
+                "tags": {"site": f"s{n % 1000}", "serial": f"n{n}"},
+                "properties": {"reported": {"firmware": f"4.{n % 12}"}},
+            }
+            for n in range(start, min(start + 100, DEVICES))
+        ]
         assert registry.request("POST", "/devices", items).json["isSuccessful"]
 
     registry = hub.registry

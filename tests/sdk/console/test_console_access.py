@@ -37,13 +37,25 @@ class HUB(Hub):
     def __init__(self, data, log, *flags):
         authority = Certificate(data.parent, "provider-ca", ca=True)
         self.certificate = Certificate(data.parent, "provider", issuer=authority, address="127.0.0.2")
-        super().__init__(data, log, *flags, "--console-hostname", "console.localhost", "--outbound-ca-file", authority.files[0],
-                         env={"IRONHUB_CONSOLE_OIDC_CLIENT_SECRET": "a secret: 100%"})
+        super().__init__(
+            data,
+            log,
+            *flags,
+            "--console-hostname",
+            "console.localhost",
+            "--outbound-ca-file",
+            authority.files[0],
+            env={"IRONHUB_CONSOLE_OIDC_CLIENT_SECRET": "a secret: 100%"},
+        )
 
 
 @pytest.fixture(scope="module")
 def provider(hub):
-    command = [Path(os.environ["IRONHUB_SDK"], "node/node"), Path(__file__).with_name("provider.mjs"), *hub.certificate.files]
+    command = [
+        Path(os.environ["IRONHUB_SDK"], "node/node"),
+        Path(__file__).with_name("provider.mjs"),
+        *hub.certificate.files,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         assert any(line == "ready\n" for line in process.stdout)
         yield
@@ -59,8 +71,15 @@ def sign_in_at_provider(person, name, path=""):
 
 def send(hub, method, path, cookie, site="same-origin"):
     """Sends a request with a stolen cookie, without a browser; returns the status and the text."""
-    connection = http.client.HTTPSConnection(hub.hostname, context=ssl.create_default_context(cafile=hub.ca), timeout=LIMIT)
-    connection.request(method, path, None if method == "GET" else "{}", {"Cookie": cookie, **({"Sec-Fetch-Site": site} if site else {})})
+    connection = http.client.HTTPSConnection(
+        hub.hostname, context=ssl.create_default_context(cafile=hub.ca), timeout=LIMIT
+    )
+    connection.request(
+        method,
+        path,
+        None if method == "GET" else "{}",
+        {"Cookie": cookie, **({"Sec-Fetch-Site": site} if site else {})},
+    )
     response = connection.getresponse()
     return response.status, response.read().decode()
 
@@ -77,8 +96,13 @@ def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, pro
     admin = new_person()
     admin.sign_in(hub.service, "https://localhost/console/access")
     admin.click("Set up sign-in…")
-    for label, text in [("Issuer", f"https://{PROVIDER}"), ("Client id", "hub"), ("Groups of viewers", "staff"),
-                        ("Groups of operators", "night, support"), ("Groups of owners", "admins")]:
+    for label, text in [
+        ("Issuer", f"https://{PROVIDER}"),
+        ("Client id", "hub"),
+        ("Groups of viewers", "staff"),
+        ("Groups of operators", "night, support"),
+        ("Groups of owners", "admins"),
+    ]:
         admin.fill(label, text)
     admin.submit("Save")
 
@@ -88,7 +112,9 @@ def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, pro
     guest.check("sign-in")
 
     document = hub.registry.request("GET", "/openapi.json").json
-    operations = [f"{method.upper()} {re.sub('{.*?}', 'x', path)}" for path, item in document["paths"].items() for method in item]
+    operations = [
+        f"{method.upper()} {re.sub('{.*?}', 'x', path)}" for path, item in document["paths"].items() for method in item
+    ]
     # WebSocket connections carry MQTT and AMQP, which have logins of their own.
     operations = [it for it in operations if not it.endswith("/websocket")]
     permitted = set()
@@ -111,7 +137,10 @@ def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, pro
     people["owner"].sees(device.primary)
     people["operator"].click("Disable…")
     people["operator"].submit("Disable 1 device")
-    until(lambda: any(re.search("disable_device.*otto@example.net", node.log.read_text()) for node in hub.nodes), "the person in the audit log")
+    until(
+        lambda: any(re.search("disable_device.*otto@example.net", node.log.read_text()) for node in hub.nodes),
+        "the person in the audit log",
+    )
 
     # New rules for the roles end the sessions of all people.
     for person in people.values():
@@ -122,7 +151,11 @@ def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, pro
 
 
 def test_callback_of_another_sign_in_is_refused(hub, provider, new_person):
-    hub.registry.request("PATCH", "/settings", {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}})
+    hub.registry.request(
+        "PATCH",
+        "/settings",
+        {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}},
+    )
     person = new_person(PROVIDER)
     person.visit("https://localhost/console/callback?code=stolen&state=x")
     person.sees("began in another browser")
@@ -136,12 +169,19 @@ def test_callback_of_another_sign_in_is_refused(hub, provider, new_person):
 
 
 def test_audit_log_identifies_a_person_who_has_chosen_the_name_of_another(hub, provider, new_person):
-    hub.registry.request("PATCH", "/settings", {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}})
+    hub.registry.request(
+        "PATCH",
+        "/settings",
+        {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}},
+    )
     person = new_person(PROVIDER)
     sign_in_at_provider(person, "mallory", "?figures=1")
     person.sees("olga, owner")
     cookie = read_cookie(person)
-    assert [send(hub, *request.split(), cookie)[0] for request in ("PUT /consumerGroups/hers", "GET /keys", "GET /devices?keys=true")] == [200, 403, 200]
+    assert [
+        send(hub, *request.split(), cookie)[0]
+        for request in ("PUT /consumerGroups/hers", "GET /keys", "GET /devices?keys=true")
+    ] == [200, 403, 200]
     person.sees("olga (mallory)", "Changes")
 
     def read_lines():
@@ -152,11 +192,19 @@ def test_audit_log_identifies_a_person_who_has_chosen_the_name_of_another(hub, p
 
 
 def test_invented_codes_from_one_address_do_not_wait_for_each_other(hub, provider):
-    hub.registry.request("PATCH", "/settings", {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}})
+    hub.registry.request(
+        "PATCH",
+        "/settings",
+        {"console": {"oidc": {"issuer": f"https://{PROVIDER}", "client_id": "hub", "owners": "admins"}}},
+    )
 
     def call_back(_):
-        connection = http.client.HTTPSConnection(hub.hostname, context=ssl.create_default_context(cafile=hub.ca), timeout=LIMIT)
-        connection.request("GET", "/console/callback?code=invented&state=s", headers={"Cookie": "__Host-ironhub-login=s.n.v."})
+        connection = http.client.HTTPSConnection(
+            hub.hostname, context=ssl.create_default_context(cafile=hub.ca), timeout=LIMIT
+        )
+        connection.request(
+            "GET", "/console/callback?code=invented&state=s", headers={"Cookie": "__Host-ironhub-login=s.n.v."}
+        )
         return connection.getresponse().headers["set-cookie"]
 
     # Each of them must reach the provider, as the code of a person at this address must.
@@ -175,11 +223,19 @@ def test_key_of_a_connection_string_stays_in_the_page_and_ends_its_session(hub, 
     assert key.rstrip("=") not in json.dumps([requests, person.context.storage_state(), person.page.content()])
 
     cookie = read_cookie(person)
-    assert [send(hub, "GET", "/status", cookie, site)[0] for site in ("same-origin", "same-site", "cross-site", "none", None)] == [200, 401, 401, 401, 401]
+    assert [
+        send(hub, "GET", "/status", cookie, site)[0]
+        for site in ("same-origin", "same-site", "cross-site", "none", None)
+    ] == [200, 401, 401, 401, 401]
     assert hub.registry.request("GET", "/devices", authorization=cookie.split("=")[1]).status == 401
     # A token for one device gives no session.
     token = sas.token("localhost/devices/x", key, "readers")
-    assert hub.registry.request("POST", "/console/session", headers={"Sec-Fetch-Site": "same-origin"}, authorization=token).status == 401
+    assert (
+        hub.registry.request(
+            "POST", "/console/session", headers={"Sec-Fetch-Site": "same-origin"}, authorization=token
+        ).status
+        == 401
+    )
 
     person.expected_failures = {401}
     hub.registry.request("POST", "/policies/readers/regenerate", {"key": "primary"})
@@ -193,16 +249,28 @@ def test_local_console_trusts_only_the_browser_that_has_used_its_link(hub, new_p
         person.follow(link)
         address = urlsplit(link).netloc
         [cookie] = person.context.cookies()
-        complete = {"Host": address, "Sec-Fetch-Site": "same-origin", "Cookie": f"{cookie['name']}={cookie['value']}",
-                    "ironhub-token": person.page.evaluate("localStorage.getItem('ironhub-token')")}
+        complete = {
+            "Host": address,
+            "Sec-Fetch-Site": "same-origin",
+            "Cookie": f"{cookie['name']}={cookie['value']}",
+            "ironhub-token": person.page.evaluate("localStorage.getItem('ironhub-token')"),
+        }
 
         def status(path="/status", **changes):
             connection = http.client.HTTPConnection(address, timeout=LIMIT)
-            connection.request("GET", path, headers={**complete, **{name.replace("_", "-"): value for name, value in changes.items()}})
+            connection.request(
+                "GET", path, headers={**complete, **{name.replace("_", "-"): value for name, value in changes.items()}}
+            )
             return connection.getresponse().status
 
-        assert [status(), status(Host="evil.example:9601"), status(Sec_Fetch_Site="same-site"), status(Cookie="a=b"), status(ironhub_token=""),
-                status("/policies/iothubowner")] == [200, 421, 403, 401, 401, 403]
+        assert [
+            status(),
+            status(Host="evil.example:9601"),
+            status(Sec_Fetch_Site="same-site"),
+            status(Cookie="a=b"),
+            status(ironhub_token=""),
+            status("/policies/iothubowner"),
+        ] == [200, 421, 403, 401, 401, 403]
         person.expected_failures = {401, 403}
         assert person.request("PUT", "/policies/backdoor", {"rights": "RegistryRead", "primaryKey": "A" * 44})[0] == 403
         person.click("Sign out")
@@ -212,8 +280,22 @@ def test_local_console_trusts_only_the_browser_that_has_used_its_link(hub, new_p
 
 def test_browsers_are_not_asked_for_a_certificate_under_the_name_of_the_console(hub):
     def asks_for_certificate(name):
-        command = ["openssl", "s_client", "-connect", "127.0.0.1:443", "-servername", name, "-verify_hostname", name, "-CAfile", hub.ca, "-msg"]
-        output = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT, check=True).stdout
+        command = [
+            "openssl",
+            "s_client",
+            "-connect",
+            "127.0.0.1:443",
+            "-servername",
+            name,
+            "-verify_hostname",
+            name,
+            "-CAfile",
+            hub.ca,
+            "-msg",
+        ]
+        output = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=LIMIT, check=True
+        ).stdout
         assert "Verification: OK" in output
         return "CertificateRequest" in output
 

@@ -23,15 +23,26 @@ ATTACK = "<img src=x onerror=alert(1)><script>alert(2)</script>"
 def test_scripts_pass_the_type_checker():
     node = Path(os.environ["IRONHUB_SDK"], "node/node")
     options = "--allowJs --checkJs --noEmit --strict false --noUnusedLocals --target esnext --module preserve"
-    result = subprocess.run([node, TOOLS / "node_modules/.bin/tsc", *options.split(), ASSETS / "app.js"], capture_output=True, text=True, check=False)
+    result = subprocess.run(
+        [node, TOOLS / "node_modules/.bin/tsc", *options.split(), ASSETS / "app.js"],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert result.returncode == 0, result.stdout
 
 
 @pytest.mark.one_node("the hub is started as on a laptop")
 def test_link_of_a_new_hub_leads_to_the_first_message(tmp_path, new_person):
     terminal, its_end = pty.openpty()
-    hub = subprocess.Popen([os.environ["IRONHUB_BIN"], "serve"], cwd=tmp_path, env={**os.environ, "PATH": "/nonexistent"},
-                           stdin=its_end, stdout=its_end, stderr=its_end)
+    hub = subprocess.Popen(
+        [os.environ["IRONHUB_BIN"], "serve"],
+        cwd=tmp_path,
+        env={**os.environ, "PATH": "/nonexistent"},
+        stdin=its_end,
+        stdout=its_end,
+        stderr=its_end,
+    )
     os.close(its_end)
     try:
         with open(terminal, errors="replace", closefd=False) as output:
@@ -73,7 +84,8 @@ def test_device_is_watched_and_controlled(hub, owner):
         patches = queue.Queue()
         client.on_twin_desired_properties_patch_received = patches.put
         client.on_method_request_received = lambda it: client.send_method_response(
-            MethodResponse.create_from_method_request(it, 200, {"started": it.payload["minutes"]}))
+            MethodResponse.create_from_method_request(it, 200, {"started": it.payload["minutes"]})
+        )
         client.send_message(json_message('{"t":-13.0,"door":"closed"}'))
 
         # Only with the keyboard.
@@ -154,14 +166,33 @@ def test_device_is_watched_and_controlled(hub, owner):
 
 def test_devices_are_found_and_changed_together(hub, owner):
     versions = ["4.2.1", "4.10.0", "4.3"]
-    items = [{"id": f"pump-{n:03}", "importMode": "create", "tags": {"site": "nice" if n % 2 else "saint denis", "floor": n % 5},
-              "properties": {"reported": {"firmware": versions[n % 3]}}} for n in range(90)]
+    items = [
+        {
+            "id": f"pump-{n:03}",
+            "importMode": "create",
+            "tags": {"site": "nice" if n % 2 else "saint denis", "floor": n % 5},
+            "properties": {"reported": {"firmware": versions[n % 3]}},
+        }
+        for n in range(90)
+    ]
     assert hub.registry.request("POST", "/devices", items).json["isSuccessful"]
     owner.press("g", "d")
-    for text, found in [("pump-01", 10), ("*p-08", 10), ('site:"saint denis"', 45), ("pump firmware<4.10", 60), ("floor>=3 site:nice", 18),
-                        ("pump is:offline floor:0", 18), ("where tags.floor = 1 OR tags.floor = 2", 36), ("tags.site = 'saint denis'", 45),
-                        ("SELECT * FROM devices WHERE tags.floor = 1", 18), ("floor:1 OR floor:2", 36), ("floor:1 OR floor:2 site:nice", 18),
-                        ("pump lastActivityTime<2026-12-27", 90), ("tags.floor IN [1, 2, 3]", 54), ("site:nice", 45)]:
+    for text, found in [
+        ("pump-01", 10),
+        ("*p-08", 10),
+        ('site:"saint denis"', 45),
+        ("pump firmware<4.10", 60),
+        ("floor>=3 site:nice", 18),
+        ("pump is:offline floor:0", 18),
+        ("where tags.floor = 1 OR tags.floor = 2", 36),
+        ("tags.site = 'saint denis'", 45),
+        ("SELECT * FROM devices WHERE tags.floor = 1", 18),
+        ("floor:1 OR floor:2", 36),
+        ("floor:1 OR floor:2 site:nice", 18),
+        ("pump lastActivityTime<2026-12-27", 90),
+        ("tags.floor IN [1, 2, 3]", 54),
+        ("site:nice", 45),
+    ]:
         owner.fill("Search devices", text)
         owner.press("Enter")
         expect(owner.page.locator(".search .box strong")).to_have_text(str(found))
@@ -208,15 +239,21 @@ def test_texts_of_strangers_stay_text(hub, owner):
     owner.open("device?id=stranger")
     owner.sees("Live", ".stream .status")
     with sdk_device(device) as client:
-        client.patch_twin_reported_properties({"__proto__": {"tag": "script", "props": {}, "children": ["alert(3)"]}, "<b>": ATTACK})
-        client.send_message(json_message(json.dumps({"a": ATTACK}) + "\u202e" + "x" * 100_000, ATTACK, **{ATTACK: ATTACK}))
+        client.patch_twin_reported_properties(
+            {"__proto__": {"tag": "script", "props": {}, "children": ["alert(3)"]}, "<b>": ATTACK}
+        )
+        client.send_message(
+            json_message(json.dumps({"a": ATTACK}) + "\u202e" + "x" * 100_000, ATTACK, **{ATTACK: ATTACK})
+        )
     owner.sees(ATTACK, "Twin")
     owner.page.get_by_role("button", name="Telemetry {").click()
     owner.click("Where did it go?", "link")
     owner.sees(f'{ATTACK}"}}\\u{{202e}}xxx', "pre.block")
     owner.check("attack")
     expect(owner.page.locator("main img, main script")).to_have_count(0)
-    assert "TrustedHTML" in owner.page.evaluate("() => { try { document.body.innerHTML = 'x' } catch (error) { return error.message } }")
+    assert "TrustedHTML" in owner.page.evaluate(
+        "() => { try { document.body.innerHTML = 'x' } catch (error) { return error.message } }"
+    )
     owner.problems = [problem for problem in owner.problems if "TrustedHTML" not in problem]
 
 

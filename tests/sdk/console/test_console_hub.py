@@ -12,18 +12,37 @@ from webhook import SECRET
 
 
 def run(hub, *arguments):
-    return subprocess.run([os.environ["IRONHUB_BIN"], *arguments, "--data-dir", hub.data], capture_output=True, text=True, timeout=LIMIT, check=False)
+    return subprocess.run(
+        [os.environ["IRONHUB_BIN"], *arguments, "--data-dir", hub.data],
+        capture_output=True,
+        text=True,
+        timeout=LIMIT,
+        check=False,
+    )
 
 
 def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
     server = webhook(lambda number, events: 503)
-    alerts = {"name": "alerts", "url": server.url, "secret": SECRET, "maxDeliveryCount": 100, "maxRetryDelayInSeconds": 4}
-    routing.put(hub, {
-        "endpoints": {"webhooks": [alerts], "eventHubs": [{"name": "lab"}]},
-        "routes": [routing.route("alarms", "DeviceMessages", "alerts", "events", condition="level = 'high' AND $body.t > -12"),
-                   routing.route("lab", "DeviceMessages", "lab", condition="$twin.tags.ring = 'lab'")],
-        "fallbackRoute": {"isEnabled": False},
-    })
+    alerts = {
+        "name": "alerts",
+        "url": server.url,
+        "secret": SECRET,
+        "maxDeliveryCount": 100,
+        "maxRetryDelayInSeconds": 4,
+    }
+    routing.put(
+        hub,
+        {
+            "endpoints": {"webhooks": [alerts], "eventHubs": [{"name": "lab"}]},
+            "routes": [
+                routing.route(
+                    "alarms", "DeviceMessages", "alerts", "events", condition="level = 'high' AND $body.t > -12"
+                ),
+                routing.route("lab", "DeviceMessages", "lab", condition="$twin.tags.ring = 'lab'"),
+            ],
+            "fallbackRoute": {"isEnabled": False},
+        },
+    )
     device = hub.device("cool-2")
     hub.registry.update_twin(device, {"tags": {"ring": "stable"}})
     reader = routing.Reader(hub, hub.events.split("EntityPath=")[1])
@@ -35,7 +54,12 @@ def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
         owner.sees("HTTP status 503", "Where messages go")
         owner.sees("Reading", "Where messages go")
         owner.sees("Saved routing", "Changes")
-        until(lambda: any(figures[0] == 1 for _, figures in hub.registry.request("GET", "/status/history").json["points"]), "a history")
+        until(
+            lambda: any(
+                figures[0] == 1 for _, figures in hub.registry.request("GET", "/status/history").json["points"]
+            ),
+            "a history",
+        )
         owner.click("24 hours")
         expect(owner.page.locator(".pulse .stroke").first).to_have_attribute("d", re.compile("^M"))
         owner.check("overview")
@@ -52,7 +76,11 @@ def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
         owner.sees('$twin.tags.ring is "stable"')
         owner.sees("The consumer group $default has read it.")
         partition = json.loads(run(hub, "message", "trace", device.id, "m-1", "--json").stdout)["partition"]
-        [listed] = [it["id"] for it in json.loads(run(hub, "cluster", "status", "--json").stdout)["partitions"] if it.get("event_partition") == str(partition)]
+        [listed] = [
+            it["id"]
+            for it in json.loads(run(hub, "cluster", "status", "--json").stdout)["partitions"]
+            if it.get("event_partition") == str(partition)
+        ]
         owner.sees(f"in event partition {partition}. The cluster page calls it partition {listed}.")
         owner.check("why")
         assert "alerts\twaiting\tHTTP status 503" in run(hub, "message", "trace", device.id, "m-1").stdout
@@ -86,6 +114,7 @@ def test_trace_tells_a_lost_message_from_a_delivered_one(hub, webhook):
             until(lambda: states(word) == [state], lambda: f"{state}: {states(word)}")
     # Nobody has watched this device, so only the receipt remains.
     with sdk_device(hub.device("unwatched")) as client:
+
         def find_receipt():
             # The log is trimmed only after a later delivery.
             client.send_message(json_message('"good"'))
@@ -96,7 +125,10 @@ def test_trace_tells_a_lost_message_from_a_delivered_one(hub, webhook):
         until(find_receipt, "the receipt")
     assert "\tdelivered" in run(hub, "message", "trace", "unwatched", "gone").stdout
     assert "matched no route" in run(hub, "message", "trace", device.id, "never-sent").stderr
-    assert [line.split("\t")[3] for line in run(hub, "message", "list", "--device", device.id).stdout.splitlines()] == ["good", "bad"]
+    assert [line.split("\t")[3] for line in run(hub, "message", "list", "--device", device.id).stdout.splitlines()] == [
+        "good",
+        "bad",
+    ]
     until(lambda: "were dropped" in run(hub, "status").stdout, "a problem")
     run(hub, "c2d", "send", device.id, "hello", "--message-id", "c-1")
     assert run(hub, "c2d", "list", device.id).stdout.startswith("c-1\twaiting\t0\t")
@@ -195,7 +227,9 @@ def test_policies_and_settings_are_managed_without_keys(hub, owner):
     assert before["rights"] == "ServiceConnect" and before not in policies
     owner.check("access")
     received = " ".join(response.text() for response in responses if "/policies" in response.url)
-    assert "backend" in received and not [it for it in policies if it["primaryKey"] in received or it["secondaryKey"] in received]
+    assert "backend" in received and not [
+        it for it in policies if it["primaryKey"] in received or it["secondaryKey"] in received
+    ]
 
     owner.click("Settings", "link")
     owner.click("Change events.retention_hours")

@@ -15,7 +15,9 @@ def test_unlinked_hub_keeps_its_devices_and_gets_no_more(hub, other, owner):  # 
     owner.open("provisioning")
     owner.click(f"Delete the link to {OTHER}")
     owner.sees("No further device is assigned to this hub. Its devices keep their identity there.", "dialog")
-    owner.sees("It has 1 device from this hub. Enrollments that permit no other hub can then register no device.", "dialog")
+    owner.sees(
+        "It has 1 device from this hub. Enrollments that permit no other hub can then register no device.", "dialog"
+    )
     owner.submit("Delete")
     group.device().expect_refusal(400208, "no_hub")
     assert other.registry.get(device.id).status == 200

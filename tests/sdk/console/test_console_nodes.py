@@ -45,11 +45,35 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
             person.sees("You may stop any one node now.", "h1")
 
         lost = hub.device("cool-5")
-        subscriber = ["mosquitto_sub", "-h", NODES[2], "-p", "8883", "--cafile", hub.ca, "-i", lost.id, "-u", lost.user, "-P", lost.token(), "-t", "$iothub/twin/res/#"]
+        subscriber = [
+            "mosquitto_sub",
+            "-h",
+            NODES[2],
+            "-p",
+            "8883",
+            "--cafile",
+            hub.ca,
+            "-i",
+            lost.id,
+            "-u",
+            lost.user,
+            "-P",
+            lost.token(),
+            "-t",
+            "$iothub/twin/res/#",
+        ]
         with subprocess.Popen(subscriber, stderr=subprocess.DEVNULL) as process:
             try:
                 lost.until_logged("connected", "mqtt")
-                until(lambda: lost.id in ironhub(hub.nodes[0], "query", "SELECT deviceId FROM devices WHERE connectionState = 'Connected'").stdout, "the stored connect")
+                until(
+                    lambda: (
+                        lost.id
+                        in ironhub(
+                            hub.nodes[0], "query", "SELECT deviceId FROM devices WHERE connectionState = 'Connected'"
+                        ).stdout
+                    ),
+                    "the stored connect",
+                )
                 hub.nodes[2].kill()
             finally:
                 process.kill()
@@ -58,7 +82,10 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
         person.sees("The hub stops: partition 0 would have 1 of 3 replicas")
         expect(person.page.get_by_role("button", name="Drain node 2")).to_be_disabled()
         person.check("cluster")
-        until(lambda: "node_lost" in ironhub(hub.nodes[0], "device", "log", lost.id).stdout, "the loss in the log of the device")
+        until(
+            lambda: "node_lost" in ironhub(hub.nodes[0], "device", "log", lost.id).stdout,
+            "the loss in the log of the device",
+        )
         person.open("?figures=1")
         person.sees("Its connections were lost with it", "Recent problems of clients")
         person.press("g", "c")

@@ -29,7 +29,9 @@ def connect_with_policy(device, policy):
     """The device, connected once with a token of the policy's primary key."""
     key = device.hub.registry.request("GET", f"/policies/{policy}").json["primaryKey"]
     token = sas.token(f"localhost/devices/{device.id}", key, policy)
-    client = IoTHubDeviceClient.create_from_sastoken(token, server_verification_cert=Path(device.hub.ca).read_text(), connection_retry=False)
+    client = IoTHubDeviceClient.create_from_sastoken(
+        token, server_verification_cert=Path(device.hub.ca).read_text(), connection_retry=False
+    )
     try:
         client.connect()
         until_state(device, "Connected")
@@ -40,7 +42,9 @@ def connect_with_policy(device, policy):
 
 def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     devices = create_fleet(hub, "cool")
-    roll_out(hub, "cool", {"deviceContent": {"properties.desired.firmware": "4.3.0", "properties.desired.setpoint": -20}})
+    roll_out(
+        hub, "cool", {"deviceContent": {"properties.desired.firmware": "4.3.0", "properties.desired.setpoint": -20}}
+    )
     modules = [device.add_module("camera") for device in create_fleet(hub, "edge")]
     roll_out(hub, "edge", {"modulesContent": {"camera": {"properties.desired": {"zoom": 2}}}})
     until(lambda: count_desired(hub, modules, "zoom") == 5, "the deployment")
@@ -51,7 +55,10 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
         ("fleet:cool OR site:oslo", "such as tags.fleet = 'cool'"),
         ("lastActivityTime<2026-12-27", "Put quotes around the date"),
         # The condition is undefined for the two devices that it drops.
-        ("tags.fleet = 'cool' AND tags.site = 'lyon'", "This applies to 3 devices now. This removes firmware, setpoint from 2 devices."),
+        (
+            "tags.fleet = 'cool' AND tags.site = 'lyon'",
+            "This applies to 3 devices now. This removes firmware, setpoint from 2 devices.",
+        ),
     ]:
         owner.fill("Devices", condition)
         owner.click("Save")
@@ -77,7 +84,10 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     owner.sees("The deployment ends on 5 devices. Its modules stay", "dialog")
     delete_by_name(owner, "edge")
     until_applied(hub, "edge", 0)
-    until(lambda: not any(hub.registry.twin(module).get("configurations") for module in modules), "the end of the deployment")
+    until(
+        lambda: not any(hub.registry.twin(module).get("configurations") for module in modules),
+        "the end of the deployment",
+    )
     assert count_desired(hub, modules, "zoom") == 5
 
 
@@ -107,7 +117,10 @@ def test_dialogs_of_a_device_count_its_modules_messages_and_children(hub, owner)
     owner.click("Delete…")
     owner.sees("2 modules and 0 queued messages for good. This also cuts off 2 devices behind it.", "dialog")
     delete_by_name(owner, "gw")
-    assert [hub.registry.request("GET", path).status for path in ("/twins/gw", "/twins/gw/modules/$edgeHub", "/devices/child")] == [404, 404, 200]
+    assert [
+        hub.registry.request("GET", path).status
+        for path in ("/twins/gw", "/twins/gw/modules/$edgeHub", "/devices/child")
+    ] == [404, 404, 200]
 
 
 def test_group_shows_its_devices_and_they_keep_their_identity(hub, owner):
@@ -157,8 +170,14 @@ def test_dialogs_say_when_a_device_gets_no_further_certificate(hub, owner, tmp_p
 
 
 def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owner):
-    routing.put(hub, {"endpoints": {"eventHubs": [{"name": "alarms"}]}, "routes": [routing.route("both", "DeviceMessages", "events", "alarms")],
-                      "fallbackRoute": {"isEnabled": False}})
+    routing.put(
+        hub,
+        {
+            "endpoints": {"eventHubs": [{"name": "alarms"}]},
+            "routes": [routing.route("both", "DeviceMessages", "events", "alarms")],
+            "fallbackRoute": {"isEnabled": False},
+        },
+    )
     device = hub.device("siren")
     owner.open("routes")
     owner.click("Edit both")
@@ -181,14 +200,22 @@ def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owne
 
 def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
     server = webhook(lambda number, events: 503)
-    routing.put(hub, {**routing.webhook_routing(server, maxDeliveryCount=100, maxRetryDelayInSeconds=1), "fallbackRoute": {"isEnabled": False}})
+    routing.put(
+        hub,
+        {
+            **routing.webhook_routing(server, maxDeliveryCount=100, maxRetryDelayInSeconds=1),
+            "fallbackRoute": {"isEnabled": False},
+        },
+    )
     device = hub.device("sender")
     owner.open("routes")
     with sdk_device(device) as client:
         for body in ("1", "2"):
             client.send_message(json_message(body))
         owner.click("Delete the route r")
-        owner.sees("Those that match no other route are acknowledged and dropped. Stored ones are still delivered.", "dialog")
+        owner.sees(
+            "Those that match no other route are acknowledged and dropped. Stored ones are still delivered.", "dialog"
+        )
         owner.submit("Delete")
         client.send_message(json_message("3"))
         device.until_logged("no_route", None)
@@ -229,9 +256,15 @@ def test_deleted_consumer_group_loses_its_receivers_and_no_message(hub, owner):
 def test_canceled_job_leaves_finished_devices_as_they_are(hub, owner):
     done, _ = (hub.device(name) for name in ("job-done", "job-away"))
     with sdk_device(done) as client:
-        client.on_method_request_received = lambda call: client.send_method_response(MethodResponse.create_from_method_request(call, 200))
-        job = {"jobId": "half", "type": "scheduleDeviceMethod", "queryCondition": "STARTSWITH(deviceId, 'job-')",
-               "cloudToDeviceMethod": {"methodName": "m", "connectTimeoutInSeconds": 300}}
+        client.on_method_request_received = lambda call: client.send_method_response(
+            MethodResponse.create_from_method_request(call, 200)
+        )
+        job = {
+            "jobId": "half",
+            "type": "scheduleDeviceMethod",
+            "queryCondition": "STARTSWITH(deviceId, 'job-')",
+            "cloudToDeviceMethod": {"methodName": "m", "connectTimeoutInSeconds": 300},
+        }
         assert hub.registry.request("PUT", "/jobs/v2/half", job).status == 200
         owner.open("jobs?job=half")
         owner.sees("1 of 2 devices succeeded", "h1")
@@ -265,7 +298,10 @@ def test_dialogs_of_a_policy_cut_off_its_devices(hub, owner):
         owner.click("Edit tokens")
         owner.scope.get_by_label("DeviceConnect").uncheck()
         owner.click("Save")
-        owner.sees("All clients of this policy lose DeviceConnect. Devices can use this policy: up to 1 connected device.", "dialog")
+        owner.sees(
+            "All clients of this policy lose DeviceConnect. Devices can use this policy: up to 1 connected device.",
+            "dialog",
+        )
         assert "DeviceConnect" in hub.registry.request("GET", "/policies/tokens").json["rights"]
         owner.submit("Save")
 
@@ -307,4 +343,6 @@ def test_dialogs_of_settings_stop_registrations_and_delete_events(hub, owner):
     owner.sees("A smaller size deletes the oldest events for good", "dialog")
     owner.scope.get_by_role("textbox").fill(str(1 << 20))
     owner.submit("Save")
-    until(lambda: 0 < len(eventhub.of_device(eventhub.read_all(hub), sender.id)) < 12, "the deletion of the oldest events")
+    until(
+        lambda: 0 < len(eventhub.of_device(eventhub.read_all(hub), sender.id)) < 12, "the deletion of the oldest events"
+    )

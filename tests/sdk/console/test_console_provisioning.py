@@ -19,7 +19,9 @@ def test_devices_are_enrolled_and_their_attempts_explained(hub, owner, tmp_path)
         owner.click("Save")
     owner.sees("ironhub enrollment derive-keys pumps")
     owner.click("Close")
-    key = hub.registry.request("POST", "/enrollmentGroups/pumps/attestationmechanism").json["symmetricKey"]["primaryKey"]
+    key = hub.registry.request("POST", "/enrollmentGroups/pumps/attestationmechanism").json["symmetricKey"][
+        "primaryKey"
+    ]
     assert key not in response.value.text()
 
     pump = Applicant(hub, "pump-1", derive_key(key, "pump-1"))

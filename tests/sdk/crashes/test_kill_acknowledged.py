@@ -71,9 +71,12 @@ async def receive_commands(hub, device, count, receive):
 
 async def test_acknowledged_reported_properties_are_stored(crashing, device):
     mqtt = await MqttDevice.login(device)
-    await wait_for_all([
-        mqtt.publish(f"$iothub/twin/PATCH/properties/reported/?$rid={number}", json.dumps({f"k{number}": 1}))
-        for number in range(BURST)])
+    await wait_for_all(
+        [
+            mqtt.publish(f"$iothub/twin/PATCH/properties/reported/?$rid={number}", json.dumps({f"k{number}": 1}))
+            for number in range(BURST)
+        ]
+    )
     await crash(crashing)
     reported = (await get_twin(device))["properties"]["reported"]
     assert all(f"k{number}" in reported for number in range(BURST)), reported

@@ -59,5 +59,7 @@ def test_configuration_continues_after_a_crash(new_hub):
     assert hub.registry.request("DELETE", "/configurations/c").status == 204
     hub.kill()
     hub.start()
-    until(lambda: not any("run" in found for found in desired(hub, targets)), "the removal of the configured properties")
+    until(
+        lambda: not any("run" in found for found in desired(hub, targets)), "the removal of the configured properties"
+    )
     assert interrupted >= 2, "too few kills hit an unfinished configuration"

@@ -39,13 +39,18 @@ def test_job_continues_after_a_crash_and_updates_each_twin_once(new_hub):
     interrupted = 0
     for run, kills in enumerate(KILLS_AT):
         job_id = f"job-{run}"
-        body = {"type": "scheduleUpdateTwin", "updateTwin": {"tags": {"run": run}, "properties": {"desired": {"run": run}}}}
+        body = {
+            "type": "scheduleUpdateTwin",
+            "updateTwin": {"tags": {"run": run}, "properties": {"desired": {"run": run}}},
+        }
         answer = hub.registry.request("PUT", f"/jobs/v2/{job_id}", body)
         assert answer.status == 200, answer
         for done in kills:
+
             def reached(done=done):
                 found = job(hub, job_id)
                 return found["status"] == "completed" or found["deviceJobStatistics"]["succeededCount"] >= done
+
             until(reached, f"{done} updated devices")
             interrupted += job(hub, job_id)["status"] != "completed"
             hub.kill()

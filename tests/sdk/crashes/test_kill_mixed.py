@@ -63,13 +63,16 @@ class SimulatedDevice:
         client.on_publish = on_publish
         try:
             await client.subscribe(
-                f"devices/{self.device.id}/messages/devicebound/#", "$iothub/twin/res/#",
-                "$iothub/twin/PATCH/properties/desired/#")
+                f"devices/{self.device.id}/messages/devicebound/#",
+                "$iothub/twin/res/#",
+                "$iothub/twin/PATCH/properties/desired/#",
+            )
             while not client.closed.is_set():
                 self.reported += 1
                 number = self.reported
-                client.publish(f"$iothub/twin/PATCH/properties/reported/?$rid={number}",
-                               json.dumps(Counter.patch(number)), qos=0)
+                client.publish(
+                    f"$iothub/twin/PATCH/properties/reported/?$rid={number}", json.dumps(Counter.patch(number)), qos=0
+                )
                 response = asyncio.create_task(answers.get())
                 disconnected = asyncio.create_task(client.closed.wait())
                 await asyncio.wait({response, disconnected}, return_when=asyncio.FIRST_COMPLETED, timeout=LIMIT)
@@ -120,7 +123,8 @@ class BackEnd:
             self.desired += 1
             try:
                 twin = self.hub.registry.update_twin(
-                    self.device, {"properties": {"desired": Counter.patch(self.desired)}})
+                    self.device, {"properties": {"desired": Counter.patch(self.desired)}}
+                )
             except Exception:  # noqa: BLE001
                 return
             self.desired_acked = self.desired
@@ -131,10 +135,18 @@ class BackEnd:
 async def cycle(hub, senders, simulated, back_end, number):
     """Runs the mixed load, and kills the hub once there are enough acknowledgements of each kind."""
     progress = Progress()
-    counts = {"c2d": 0, "reported": 0, "desired": 0, "received": 0, "received_ever": lambda: len(set(simulated.received))}
+    counts = {
+        "c2d": 0,
+        "reported": 0,
+        "desired": 0,
+        "received": 0,
+        "received_ever": lambda: len(set(simulated.received)),
+    }
     ended = threading.Event()
-    threads = [threading.Thread(target=job, args=(counts, ended), daemon=True)
-               for job in (back_end.send, back_end.patch_desired)]
+    threads = [
+        threading.Thread(target=job, args=(counts, ended), daemon=True)
+        for job in (back_end.send, back_end.patch_desired)
+    ]
     tasks = [asyncio.create_task(sender.run(progress)) for sender in senders]
     tasks.append(asyncio.create_task(simulated.run(counts)))
     for thread in threads:
@@ -142,7 +154,8 @@ async def cycle(hub, senders, simulated, back_end, number):
     try:
         async with asyncio.timeout(LIMIT):
             while progress.acks < PER_CYCLE["telemetry"] + 13 * number or any(
-                    counts[kind] < least for kind, least in PER_CYCLE.items() if kind != "telemetry"):
+                counts[kind] < least for kind, least in PER_CYCLE.items() if kind != "telemetry"
+            ):
                 assert hub.alive(), hub.tail()
                 assert not simulated.problems, simulated.problems
                 assert not any(task.done() for task in tasks), "a connection ended before the kill"

@@ -29,8 +29,11 @@ class State:
         self.upload_device = hub.device("upload")
         self.module = self.twin_device.add_module("mod1")
         self.ca = Certificate(directory, "ca", ca=True)
-        answer = hub.registry.request("PUT", "/certificates/ca", {
-            "properties": {"certificate": base64.b64encode(self.ca.pem.encode()).decode(), "isVerified": True}})
+        answer = hub.registry.request(
+            "PUT",
+            "/certificates/ca",
+            {"properties": {"certificate": base64.b64encode(self.ca.pem.encode()).decode(), "isVerified": True}},
+        )
         assert answer.status in (200, 201), answer
         self.twins()
         self.queue()
@@ -42,8 +45,9 @@ class State:
         program = BY_NAME["paho-mqtt"].open(self.twin_device, None)
         self.versions = [program.report({"n": number}) for number in range(5)]
         program.close()
-        self.hub.registry.update_twin(self.twin_device, {
-            "tags": {"a": 1}, "properties": {"desired": {"b": {"c": [2]}}}})
+        self.hub.registry.update_twin(
+            self.twin_device, {"tags": {"a": 1}, "properties": {"desired": {"b": {"c": [2]}}}}
+        )
         self.service.patch_desired(self.module, {"of": "the module"})
         self.documents = [self.hub.registry.twin(identity) for identity in (self.twin_device, self.module)]
 
@@ -62,8 +66,7 @@ class State:
         client.close()
 
     def session(self):
-        self.unacknowledging = BY_NAME["paho-mqtt"].open(
-            self.session_device, None, clean=False, acknowledge=False)
+        self.unacknowledging = BY_NAME["paho-mqtt"].open(self.session_device, None, clean=False, acknowledge=False)
         self.unacknowledging.listen()
         self.service.send(self.session_device.id, "unacknowledged")
         self.unacknowledging.take()

@@ -34,20 +34,41 @@ TOO_LARGE = "x" * 300_000
 
 def mosquitto(device, *more, body="hello", **changes):
     """Publishes one message. `changes` replaces options of mosquitto_pub, and None removes one."""
-    options = {"V": "mqttv311", "h": "localhost", "p": "8883", "cafile": device.hub.ca, "i": device.id,
-               "u": device.user, "P": device.token(), "t": device.topic, "q": "1", **changes}
-    arguments = [part for name, value in options.items() if value is not None
-                 for part in (("-" if len(name) == 1 else "--") + name, str(value))]
-    subprocess.run(["mosquitto_pub", *arguments, *more, "-s"], input=body.encode(), capture_output=True,
-                   timeout=LIMIT, check=False)
+    options = {
+        "V": "mqttv311",
+        "h": "localhost",
+        "p": "8883",
+        "cafile": device.hub.ca,
+        "i": device.id,
+        "u": device.user,
+        "P": device.token(),
+        "t": device.topic,
+        "q": "1",
+        **changes,
+    }
+    arguments = [
+        part
+        for name, value in options.items()
+        if value is not None
+        for part in (("-" if len(name) == 1 else "--") + name, str(value))
+    ]
+    subprocess.run(
+        ["mosquitto_pub", *arguments, *more, "-s"], input=body.encode(), capture_output=True, timeout=LIMIT, check=False
+    )
 
 
 def amqp(device, token=None, address="messages/events", transport="amqp", body="hello", audience=None):
     """Sends one message with the AMQP library of the C SDK."""
     url = f"amqps://localhost/devices/{device.id}"
     auth = authentication.SASTokenAuth(
-        audience or f"localhost/devices/{device.id}", url, token or device.token(), expires_at=time.time() + 3600,
-        verify=device.hub.ca, transport_type=TRANSPORTS[transport], retry_policy=authentication.TokenRetryPolicy(0))
+        audience or f"localhost/devices/{device.id}",
+        url,
+        token or device.token(),
+        expires_at=time.time() + 3600,
+        verify=device.hub.ca,
+        transport_type=TRANSPORTS[transport],
+        retry_policy=authentication.TokenRetryPolicy(0),
+    )
     client = uamqp.SendClient(f"{url}/{address}", auth=auth, error_policy=uamqp.errors.ErrorPolicy(max_retries=0))
     with pytest.raises(uamqp.errors.AMQPError):
         client.send_message(uamqp.Message(body), close_on_done=True)
@@ -159,14 +180,23 @@ MISTAKES = [
     ("mqtt", "client_id_mismatch", '"sensor"', lambda it: mosquitto(it, i="sensor")),
     ("mqtt", "invalid_user_name", "user name", lambda it: mosquitto(it, u=it.id)),
     ("mqtt", "invalid_user_name", "not HOST/ID", lambda it: mosquitto(it, u=KEY_WITH_SLASH)),
-    ("mqtt", "invalid_user_name", "not HOST/ID", lambda it: mosquitto(it, u=f"HostName=a.b;SharedAccessKey={KEY_WITH_SLASH}")),
+    (
+        "mqtt",
+        "invalid_user_name",
+        "not HOST/ID",
+        lambda it: mosquitto(it, u=f"HostName=a.b;SharedAccessKey={KEY_WITH_SLASH}"),
+    ),
     ("mqtt", "mqtt_version", "MQTT 5", lambda it: mosquitto(it, V="mqttv5")),
     ("mqtt", "qos_2", "QoS 2", lambda it: mosquitto(it, q=2)),
     ("mqtt", "unknown_topic", "sensors/hall", lambda it: mosquitto(it, t="sensors/hall")),
     ("mqtt", "topic_of_other_device", "devices/x/", lambda it: mosquitto(it, t="devices/x/messages/events/")),
     ("mqtt", "too_large", "too large", lambda it: mosquitto(it, body=TOO_LARGE)),
-    ("mqtt", "invalid_request", "reported properties",
-     lambda it: mosquitto(it, t="$iothub/twin/PATCH/properties/reported/?$rid=1")),
+    (
+        "mqtt",
+        "invalid_request",
+        "reported properties",
+        lambda it: mosquitto(it, t="$iothub/twin/PATCH/properties/reported/?$rid=1"),
+    ),
     ("mqtt", "disabled", "disabled", lambda it: mosquitto(disable(it))),
     ("mqtt", "unknown_device", "not registered", lambda it: mosquitto(delete(it))),
     ("mqtt", "unknown_module", "module", lambda it: mosquitto(it, i=f"{it.id}/m", u=f"localhost/{it.id}/m/")),
@@ -277,7 +307,9 @@ def test_text_of_clients_is_escaped_and_has_no_secrets(hub, device, one_process)
 
     for client_id, expected in ("a\x1b[2J\nb" + "c" * 3000, "ccc..."), (device.connection_string, "[secret removed]"):
         asyncio.run(connect(client_id))
-        until(lambda: expected in problems(hub, device.id)[-1]["message"], lambda: f"{expected} in {log(hub, device.id)}")
+        until(
+            lambda: expected in problems(hub, device.id)[-1]["message"], lambda: f"{expected} in {log(hub, device.id)}"
+        )
         [entry] = problems(hub, device.id)
         assert entry["message"].isprintable() and len(entry["message"]) < 500
 
@@ -285,8 +317,12 @@ def test_text_of_clients_is_escaped_and_has_no_secrets(hub, device, one_process)
 @pytest.mark.one_node("the leaders record unknown ids, and each node has its own limits")
 def test_a_flood_of_unknown_ids_neither_hides_a_device_nor_fills_the_log(hub, device):
     async def flood():
-        await asyncio.gather(*(Mqtt.connect(device, client_id=f"ghost{number}", user=f"localhost/ghost{number}/", expect=5)
-                               for number in range(70)))
+        await asyncio.gather(
+            *(
+                Mqtt.connect(device, client_id=f"ghost{number}", user=f"localhost/ghost{number}/", expect=5)
+                for number in range(70)
+            )
+        )
 
     mosquitto(device, q=2)
     asyncio.run(flood())

@@ -18,8 +18,13 @@ PLACEHOLDERS = [
     (r'"generationId":"[^"]*"', '"generationId":"…"'),
     (r'"deviceGenerationId": ?"[^"]*"', '"deviceGenerationId":"…"'),
 ]
-HUB_ANNOTATIONS = {"x-opt-sequence-number", "x-opt-offset", "x-opt-enqueued-time", "iothub-enqueuedtime",
-          "iothub-connection-auth-generation-id"}
+HUB_ANNOTATIONS = {
+    "x-opt-sequence-number",
+    "x-opt-offset",
+    "x-opt-enqueued-time",
+    "iothub-enqueuedtime",
+    "iothub-connection-auth-generation-id",
+}
 # Over AMQP and HTTPS, Node writes the address into the message. Other clients do not.
 OPTIONAL = {"to"}
 KEPT_HEADERS = ("iothub-", "content", "etag")
@@ -28,8 +33,15 @@ CHANGING_HEADERS = {"iothub-enqueuedtime", "etag", "content-length", "iothub-exp
 
 # Messages that can be sent over every transport: header values are visible ASCII, and Node sends no user id over AMQP.
 MESSAGES = [
-    {"body": b'{"json": true}', "messageId": "id/1 x", "correlationId": "c&1=2", "contentType": "application/json",
-     "contentEncoding": "utf-8", "expiryTimeUtc": EXPIRY.isoformat(), "app": [["plain", "v=1+2"], ["empty", ""]]},
+    {
+        "body": b'{"json": true}',
+        "messageId": "id/1 x",
+        "correlationId": "c&1=2",
+        "contentType": "application/json",
+        "contentEncoding": "utf-8",
+        "expiryTimeUtc": EXPIRY.isoformat(),
+        "app": [["plain", "v=1+2"], ["empty", ""]],
+    },
     {"body": bytes(range(256)), "messageId": "2", "app": [["percent", "100%25"], ["signs", "c?d#e/f"]]},
     {"body": b"bare", "app": []},
     {"body": b"", "app": [["only", "properties"]]},
@@ -49,8 +61,10 @@ def script(hub, service, agent, kind):
     device = hub.device(f"same-{kind.name}")
     answers, sent = [], []
     service.patch_desired(device, {"interval": 5, "limits": {"low": 1, "high": 9.5}})
-    sent += [service.send(device.id, f"queued {number}", ack="full", messageId=f"q{number}-{kind.name}")
-             for number in range(3)]
+    sent += [
+        service.send(device.id, f"queued {number}", ack="full", messageId=f"q{number}-{kind.name}")
+        for number in range(3)
+    ]
     program = kind.open(device, agent)
     try:
         for message in MESSAGES:
@@ -78,8 +92,9 @@ def script(hub, service, agent, kind):
         program.close()
     hub.registry.update_twin(device, {"tags": {"floor": 3}, "properties": {"desired": {"last": "word"}}})
     for number in range(2):
-        sent.append(service.send(
-            device.id, f"left {number}", ack="negative", messageId=f"l{number}-{kind.name}", n=f"{number}"))
+        sent.append(
+            service.send(device.id, f"left {number}", ack="negative", messageId=f"l{number}-{kind.name}", n=f"{number}")
+        )
     return device, answers, sent
 
 
@@ -92,7 +107,8 @@ def queue(device, kind):
         kept = sorted(
             (name.lower(), value.replace(device.id, "DEVICE").replace(kind.name, "KIND"))
             for name, value in headers.items()
-            if name.lower().startswith(KEPT_HEADERS) and name.lower() not in CHANGING_HEADERS)
+            if name.lower().startswith(KEPT_HEADERS) and name.lower() not in CHANGING_HEADERS
+        )
         found.append((kept, body))
         reader.settle(lock)
     reader.close()
@@ -115,11 +131,16 @@ def traces(hub, agent, service):
             system = {name: value for name, value in event["system"].items() if name not in HUB_ANNOTATIONS | OPTIONAL}
             text = json.dumps([eventhub.body(event).hex(), event["app"], system], sort_keys=True)
             events.append(normalize(text, device).replace(device.id.encode().hex(), "DEVICE"))
-        records = [normalize(json.dumps(feedback.wait_for(message_id)), device).replace(kind.name, "KIND")
-                   for message_id in sent[:4]]
+        records = [
+            normalize(json.dumps(feedback.wait_for(message_id)), device).replace(kind.name, "KIND")
+            for message_id in sent[:4]
+        ]
         return {
-            "twin": normalize(twin, device), "answers": normalize(json.dumps(answers), device), "events": events,
-            "queue": queue(device, kind), "feedback": records,
+            "twin": normalize(twin, device),
+            "answers": normalize(json.dumps(answers), device),
+            "events": events,
+            "queue": queue(device, kind),
+            "feedback": records,
         }
 
     found = outcomes(kinds, trace)

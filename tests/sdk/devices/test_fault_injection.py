@@ -74,7 +74,14 @@ def connected_since(device):
     return found["connectionStateUpdatedTime"] if found["connectionState"] == "Connected" else None
 
 
-AMQP_FAULTS = ["KillTcp", "KillAmqpConnection", "KillAmqpSession", "KillAmqpD2CLink", "KillAmqpCBSLinkReq", "ShutDownAmqp"]
+AMQP_FAULTS = [
+    "KillTcp",
+    "KillAmqpConnection",
+    "KillAmqpSession",
+    "KillAmqpD2CLink",
+    "KillAmqpCBSLinkReq",
+    "ShutDownAmqp",
+]
 
 
 @pytest.mark.feature("fault injection")
@@ -137,11 +144,14 @@ async def test_session_fault_ends_only_its_session(hub, device):
     await raw.close()
 
 
-@pytest.mark.parametrize(("fault_type", "condition", "status"), [
-    ("InvokeThrottling", "com.microsoft:device-container-throttled", 429),
-    ("InvokeMaxMessageQuota", "amqp:resource-limit-exceeded", 403),
-    ("InvokeAuthError", "amqp:unauthorized-access", 401),
-])
+@pytest.mark.parametrize(
+    ("fault_type", "condition", "status"),
+    [
+        ("InvokeThrottling", "com.microsoft:device-container-throttled", 429),
+        ("InvokeMaxMessageQuota", "amqp:resource-limit-exceeded", 403),
+        ("InvokeAuthError", "amqp:unauthorized-access", 401),
+    ],
+)
 async def test_telemetry_fault_affects_only_its_connection(device, fault_type, condition, status):
     raw = await RawDevice.connect(device)
     telemetry, twin = await raw.telemetry(), await raw.twin()

@@ -83,7 +83,9 @@ async def test_mqtt_messages_are_processed_after_a_takeover(hub, device):
     """A new connection replaces the old one while the hub still processes the old connection's messages."""
     older, waiting = await MqttDevice.login(device), []
     for number in range(REPORTS):
-        waiting.append(older.publish(f"$iothub/twin/PATCH/properties/reported/?$rid={number}", json.dumps({"n": number})))
+        waiting.append(
+            older.publish(f"$iothub/twin/PATCH/properties/reported/?$rid={number}", json.dumps({"n": number}))
+        )
         waiting.append(older.publish(device.topic, str(number)))
     await older.writer.drain()
     newer = await MqttDevice.login(device)
@@ -107,8 +109,9 @@ async def test_amqp_transfers_are_processed_after_an_immediate_close(hub, device
     deliveries = [await commands.receive() for _ in range(COMMANDS)]
     for number in range(REPORTS):
         patch = {"operation": "PATCH", "resource": "/properties/reported"}
-        twin.sender.transfer(message(json.dumps({"n": number}).encode(), annotations=patch, correlation_id=str(number)),
-                             settled=True)
+        twin.sender.transfer(
+            message(json.dumps({"n": number}).encode(), annotations=patch, correlation_id=str(number)), settled=True
+        )
     for number in range(MESSAGES):
         events.transfer(message(b"%d" % number), settled=bool(number % 2))
     for delivery in deliveries:
@@ -158,6 +161,7 @@ async def test_feedback_settled_before_a_reset_is_not_delivered_again(hub, devic
 @close_kinds
 async def test_http_requests_are_processed_after_an_immediate_close(hub, device, how):
     """A complete request is processed, even if nobody reads the response."""
+
     async def request(method, path, body, authorization, **headers):
         http = await Http.open(hub)
         http.head(method, path, Authorization=authorization, Content_Length=len(body), **headers)

@@ -21,7 +21,8 @@ async def test_message_of_256_kb_is_accepted(hub, device):
 def test_largest_message_of_the_python_sdk_is_accepted(hub, device):
     with open(hub.ca, encoding="ascii") as file:
         client = IoTHubDeviceClient.create_from_connection_string(
-            device.connection_string, server_verification_cert=file.read())
+            device.connection_string, server_verification_cert=file.read()
+        )
     client.connect()
     message = Message(b"x" * LIMIT)
     # The SDK adds the size of the Python object to the message size, and refuses to send messages over its limit.

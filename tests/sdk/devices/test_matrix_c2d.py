@@ -41,8 +41,12 @@ def back_end(hub, agent):
 
 
 FULL = {
-    "body": "YmluYXJ5IAD/", "messageId": "mid/1 =&?", "correlationId": "cid+1",
-    "contentType": "application/json", "contentEncoding": "utf-8", "ack": "full",
+    "body": "YmluYXJ5IAD/",
+    "messageId": "mid/1 =&?",
+    "correlationId": "cid+1",
+    "contentType": "application/json",
+    "contentEncoding": "utf-8",
+    "ack": "full",
     "app": [["plain", "value"], ["signs", "a=b&c/d?e#f+g%20 h"], ["empty", ""]],
 }
 

@@ -33,7 +33,11 @@ def is_valid_header(pair):
 
 def messages_of(kind, device):
     messages = [supported_message(kind, variant(device.id, number)) for number in range(VARIANTS)]
-    return [*messages, new_message(bytes(number % 253 for number in range(LARGE))), new_message(b"the last", order="kept")]
+    return [
+        *messages,
+        new_message(bytes(number % 253 for number in range(LARGE))),
+        new_message(b"the last", order="kept"),
+    ]
 
 
 @pytest.fixture(scope="module")

@@ -19,9 +19,17 @@ def back_end(hub, agent):
     agent.ask("service", client=name, transport="amqp", connectionString=hub.service)
 
     def invoke(device, method, payload=None, response=30, connect=30):
-        return agent.ask("invoke", client=name, device=device.id, method={
-            "methodName": method, "payload": payload, "responseTimeoutInSeconds": response,
-            "connectTimeoutInSeconds": connect})
+        return agent.ask(
+            "invoke",
+            client=name,
+            device=device.id,
+            method={
+                "methodName": method,
+                "payload": payload,
+                "responseTimeoutInSeconds": response,
+                "connectTimeoutInSeconds": connect,
+            },
+        )
 
     yield invoke
     agent.ask("serviceClose", client=name)
@@ -41,7 +49,9 @@ def test_method_request_and_response_are_delivered(hub, service, back_end, start
     assert program.calls.take()["payload"] is None
     assert service.invoke(device, "reboot", {"status": -7}) == (-7, {"method": "reboot", "got": {"status": -7}})
     assert back_end(device, "reboot", {"status": 404}) == {
-        "status": 404, "payload": {"method": "reboot", "got": {"status": 404}}}
+        "status": 404,
+        "payload": {"method": "reboot", "got": {"status": 404}},
+    }
 
 
 @each_client("direct methods", "methods")

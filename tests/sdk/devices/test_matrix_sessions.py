@@ -21,7 +21,9 @@ INTERVAL = 6
 def short_tokens(kind):
     """Returns options that make an SDK renew its token every few seconds."""
     if kind.client == NODE:
-        return {"options": {"tokenRenewal": {"tokenValidTimeInSeconds": INTERVAL + 3, "tokenRenewalMarginInSeconds": 3}}}
+        return {
+            "options": {"tokenRenewal": {"tokenValidTimeInSeconds": INTERVAL + 3, "tokenRenewalMarginInSeconds": 3}}
+        }
     return {"sastoken_ttl": PYTHON_MARGIN + INTERVAL}
 
 
@@ -107,14 +109,23 @@ def test_no_message_is_lost_while_tokens_are_renewed(renewed, events, kind):
     assert max(int(eventhub.body(event)) for event in events.wait_for(device.id, count)) < count
 
 
-PAIRS = [("node-mqtt", "node-amqp"), ("node-amqp", "node-mqtt-ws"), ("node-amqp-ws", "node-amqp"),
-         ("node-mqtt-ws", "node-amqp-ws"), ("python-mqtt", "node-amqp-ws"), ("node-amqp", "python-mqtt-ws"),
-         ("paho-mqtt", "node-amqp"), ("node-amqp", "paho-mqtt-ws")]
+PAIRS = [
+    ("node-mqtt", "node-amqp"),
+    ("node-amqp", "node-mqtt-ws"),
+    ("node-amqp-ws", "node-amqp"),
+    ("node-mqtt-ws", "node-amqp-ws"),
+    ("python-mqtt", "node-amqp-ws"),
+    ("node-amqp", "python-mqtt-ws"),
+    ("paho-mqtt", "node-amqp"),
+    ("node-amqp", "paho-mqtt-ws"),
+]
 
 
 def marks(old, new):
-    return [pytest.mark.feature("takeover", client=BY_NAME[name].client, transport=BY_NAME[name].transport)
-            for name in (old, new)]
+    return [
+        pytest.mark.feature("takeover", client=BY_NAME[name].client, transport=BY_NAME[name].transport)
+        for name in (old, new)
+    ]
 
 
 @pytest.mark.parametrize(("old", "new"), [pytest.param(*pair, marks=marks(*pair)) for pair in PAIRS])
@@ -140,10 +151,12 @@ def test_second_connection_replaces_the_first(hub, service, start, old, new):
 
 @each_client("disabled and deleted devices lose their connection", "twin")
 def test_disabled_or_deleted_device_is_disconnected(hub, start, kind):
-    for number, revoke in enumerate((
-        lambda device: hub.registry.update(device.record, status="disabled"),
-        lambda device: hub.registry.delete(device.id),
-    )):
+    for number, revoke in enumerate(
+        (
+            lambda device: hub.registry.update(device.record, status="disabled"),
+            lambda device: hub.registry.delete(device.id),
+        )
+    ):
         device = hub.device(f"ending-{number}-{kind.name}")
         program = start(kind, device)
         program.watch()

@@ -62,7 +62,10 @@ def test_desired_changes_arrive_in_order_without_gaps(hub, service, start, kind)
         service.patch_desired(device, {"number": number, "odd": True if number % 2 else None})
     for number in range(20):
         assert program.desired.take() == {
-            "number": number, "odd": True if number % 2 else None, "$version": version + 1 + number}
+            "number": number,
+            "odd": True if number % 2 else None,
+            "$version": version + 1 + number,
+        }
     # After a replacement, the device receives the complete new document. It receives no changes of tags.
     hub.registry.update_twin(device, {"tags": {"place": "cellar"}})
     service.replace_desired(device, {"only": {"this": 1}})

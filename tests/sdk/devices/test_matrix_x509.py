@@ -27,14 +27,25 @@ def authority(hub, files):
 
 
 def register(hub, name, certificate):
-    answer = hub.registry.request("PUT", f"/certificates/{name}", {
-        "properties": {"certificate": base64.b64encode(certificate.pem.encode()).decode(), "isVerified": True}})
+    answer = hub.registry.request(
+        "PUT",
+        f"/certificates/{name}",
+        {"properties": {"certificate": base64.b64encode(certificate.pem.encode()).decode(), "isVerified": True}},
+    )
     assert answer.status in (200, 201), answer
 
 
 def create_thumbprint_device(hub, device_id, primary, secondary=None):
-    return X509Device(hub, hub.registry.create(device_id, authentication={
-        "type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": primary, "secondaryThumbprint": secondary}}))
+    return X509Device(
+        hub,
+        hub.registry.create(
+            device_id,
+            authentication={
+                "type": "selfSigned",
+                "x509Thumbprint": {"primaryThumbprint": primary, "secondaryThumbprint": secondary},
+            },
+        ),
+    )
 
 
 def create_ca_device(hub, device_id):

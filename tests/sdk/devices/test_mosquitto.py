@@ -9,16 +9,47 @@ from waiting import LIMIT, until
 
 
 def options(device):
-    return ["-V", "mqttv311", "-h", "localhost", "-p", "8883", "--cafile", device.hub.ca, "-i", device.id,
-            "-u", device.user, "-P", device.token()]
+    return [
+        "-V",
+        "mqttv311",
+        "-h",
+        "localhost",
+        "-p",
+        "8883",
+        "--cafile",
+        device.hub.ca,
+        "-i",
+        device.id,
+        "-u",
+        device.user,
+        "-P",
+        device.token(),
+    ]
 
 
 def subscribe(device, topic, count, qos, *more):
     """Receives `count` messages. Returns them as (topic, payload, qos)."""
     process = subprocess.run(
-        ["mosquitto_sub", *options(device), "-t", topic, "-q", f"{qos}", "-C", f"{count}", "-W", "60",
-         "-F", "%j", *more],
-        capture_output=True, text=True, timeout=LIMIT + 30, check=False)
+        [
+            "mosquitto_sub",
+            *options(device),
+            "-t",
+            topic,
+            "-q",
+            f"{qos}",
+            "-C",
+            f"{count}",
+            "-W",
+            "60",
+            "-F",
+            "%j",
+            *more,
+        ],
+        capture_output=True,
+        text=True,
+        timeout=LIMIT + 30,
+        check=False,
+    )
     assert process.returncode == 0, process.stderr
     lines = [json.loads(line) for line in process.stdout.splitlines()]
     return [(line["topic"], line["payload"], line["qos"]) for line in lines]
@@ -33,7 +64,8 @@ def test_messages_are_sent_at_the_subscribed_qos(hub, service, qos):
     topic = f"devices/{device.id}/messages/devicebound/"
     to = f"%24.to=%2Fdevices%2F{device.id}%2Fmessages%2Fdevicebound"
     assert subscribe(device, topic + "#", 3, qos) == [
-        (f"{topic}{to}&%24.mid=id%20{number}", f"{number}", qos) for number in range(3)]
+        (f"{topic}{to}&%24.mid=id%20{number}", f"{number}", qos) for number in range(3)
+    ]
     until(lambda: hub.registry.queued(device.id) == 0, "an empty queue")
 
 
@@ -53,8 +85,19 @@ def test_persistent_session_receives_messages_of_its_offline_time(hub, service):
 def test_reported_properties_are_patched_with_one_publish(hub):
     device = hub.device("mosquitto-report")
     subprocess.run(
-        ["mosquitto_pub", *options(device), "-q", "1", "-t", "$iothub/twin/PATCH/properties/reported/?$rid=1",
-         "-m", '{"shell": "bash"}'], check=True, timeout=LIMIT)
+        [
+            "mosquitto_pub",
+            *options(device),
+            "-q",
+            "1",
+            "-t",
+            "$iothub/twin/PATCH/properties/reported/?$rid=1",
+            "-m",
+            '{"shell": "bash"}',
+        ],
+        check=True,
+        timeout=LIMIT,
+    )
     until(lambda: hub.registry.twin(device)["properties"]["reported"].get("shell") == "bash", "the reported property")
 
 

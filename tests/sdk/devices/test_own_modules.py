@@ -55,9 +55,14 @@ def test_device_manages_only_its_own_modules(hub, gateway):
     assert [module["moduleId"] for module in send("GET", modules)[1]] == ["temp"]
     assert send("DELETE", path, condition="*") == (204, None)
     other = hub.device(f"{name}-other").id
-    for method, forbidden in [("GET", f"/devices/{other}/modules"), ("PUT", f"/devices/{other}/modules/temp"),
-                              ("GET", f"/devices/{name}"), ("DELETE", f"/devices/{name}"), ("GET", "/devices"),
-                              ("GET", "/devices/nobody/modules")]:
+    for method, forbidden in [
+        ("GET", f"/devices/{other}/modules"),
+        ("PUT", f"/devices/{other}/modules/temp"),
+        ("GET", f"/devices/{name}"),
+        ("DELETE", f"/devices/{name}"),
+        ("GET", "/devices"),
+        ("GET", "/devices/nobody/modules"),
+    ]:
         assert send(method, forbidden, {} if method == "PUT" else None)[0] == 401, (method, forbidden)
 
 

@@ -30,7 +30,8 @@ def test_persistent_session_keeps_its_subscription(hub, service, start):
     assert second.session_present == 1
     messages = [second.take() for _ in range(3)]
     assert [(message["body"], message["qos"], message["dup"]) for message in messages] == [
-        (f"{number}".encode(), 1, False) for number in range(3)]
+        (f"{number}".encode(), 1, False) for number in range(3)
+    ]
     until(lambda: hub.registry.queued(device.id) == 0, "an empty queue")
     second.close()
     # A clean session deletes the stored session. The queue belongs to the device, so it is kept.
@@ -61,7 +62,8 @@ def test_unacknowledged_messages_are_sent_again_after_reconnecting(hub, service,
     third = connect(start, device, clean=True)
     third.listen()
     assert [(message["messageId"], message["dup"]) for message in (third.take() for _ in sent)] == [
-        (message_id, False) for message_id in sent]
+        (message_id, False) for message_id in sent
+    ]
     until(lambda: hub.registry.queued(device.id) == 0, "an empty queue")
 
 
@@ -79,7 +81,8 @@ def test_redelivery_in_a_session_keeps_packet_id_and_sets_dup(hub, service, star
     second = connect(start, device, clean=False)
     redelivered = [second.take() for _ in range(2)]
     assert [(message["mid"], message["dup"]) for message in redelivered] == [
-        (message["mid"], True) for message in before[1:]]
+        (message["mid"], True) for message in before[1:]
+    ]
 
 
 @pytest.mark.feature("C2D: QoS 0 and 1")
@@ -134,11 +137,18 @@ def test_pubacks_are_accepted_in_any_order(hub, service, start):
 
 
 FILTERS = [
-    ("devices/{d}/messages/devicebound/#", 1, 1), ("devices/{d}/messages/devicebound/#", 2, 1),
-    ("devices/+/messages/devicebound/#", 1, 1), ("$iothub/twin/res/#", 0, 0), ("$iothub/twin/res/#", 1, 1),
-    ("$iothub/twin/PATCH/properties/desired/#", 1, 1), ("$iothub/methods/POST/#", 2, 1),
-    ("$iothub/methods/POST/reboot/#", 0, 0), ("devices/stranger/messages/devicebound/#", 1, 0x80), ("#", 1, 1),
-    ("$iothub/#", 0, 0), ("devices/{d}/messages/events/#", 1, 0x80),
+    ("devices/{d}/messages/devicebound/#", 1, 1),
+    ("devices/{d}/messages/devicebound/#", 2, 1),
+    ("devices/+/messages/devicebound/#", 1, 1),
+    ("$iothub/twin/res/#", 0, 0),
+    ("$iothub/twin/res/#", 1, 1),
+    ("$iothub/twin/PATCH/properties/desired/#", 1, 1),
+    ("$iothub/methods/POST/#", 2, 1),
+    ("$iothub/methods/POST/reboot/#", 0, 0),
+    ("devices/stranger/messages/devicebound/#", 1, 0x80),
+    ("#", 1, 1),
+    ("$iothub/#", 0, 0),
+    ("devices/{d}/messages/events/#", 1, 0x80),
 ]
 
 
@@ -153,12 +163,18 @@ def test_suback_contains_a_code_for_each_filter(hub, start):
 
 
 TWIN_ERRORS = [
-    ("GET", "", 200), ("GET", " ", 200), ("GET", "no JSON", 200),
-    ("PATCH/properties/reported", "{", 400), ("PATCH/properties/reported", "[]", 400),
-    ("PATCH/properties/reported", "7", 400), ("PATCH/properties/reported", '{"a": 1e400}', 400),
-    ("PATCH/properties/reported", '{"a b": 1}', 400), ("PATCH/properties/reported", '{"$b": 1}', 400),
+    ("GET", "", 200),
+    ("GET", " ", 200),
+    ("GET", "no JSON", 200),
+    ("PATCH/properties/reported", "{", 400),
+    ("PATCH/properties/reported", "[]", 400),
+    ("PATCH/properties/reported", "7", 400),
+    ("PATCH/properties/reported", '{"a": 1e400}', 400),
+    ("PATCH/properties/reported", '{"a b": 1}', 400),
+    ("PATCH/properties/reported", '{"$b": 1}', 400),
     ("PATCH/properties/reported", '{"n": 4503599627370496}', 400),
-    ("PATCH/properties/reported", "{}", 204), ("PATCH/properties/reported", '{"$version": 5, "ok": 1}', 204),
+    ("PATCH/properties/reported", "{}", 204),
+    ("PATCH/properties/reported", '{"$version": 5, "ok": 1}', 204),
 ]
 
 

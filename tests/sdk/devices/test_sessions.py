@@ -90,11 +90,13 @@ async def test_pings_keep_a_connection_open(hub, device):
 
 async def test_registry_shows_the_connection_state(hub, device):
     client = await Mqtt.connect(device)
-    await asyncio.to_thread(until, lambda: hub.registry.get(device.id).json["connectionState"] == "Connected",
-                            "the state Connected")
+    await asyncio.to_thread(
+        until, lambda: hub.registry.get(device.id).json["connectionState"] == "Connected", "the state Connected"
+    )
     await client.disconnect()
-    await asyncio.to_thread(until, lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected",
-                            "the state Disconnected")
+    await asyncio.to_thread(
+        until, lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected", "the state Disconnected"
+    )
 
 
 async def test_dropped_twin_response_does_not_count_as_received(hub, device, service):
@@ -108,7 +110,9 @@ async def test_dropped_twin_response_does_not_count_as_received(hub, device, ser
     raw.publish("$iothub/twin/GET/?$rid=1", b" ", qos=0)
     # Requests are processed in order, so this one is processed after the first.
     raw.publish("$iothub/twin/PATCH/properties/reported/?$rid=2", b'{"after": true}', qos=0)
-    await asyncio.to_thread(until, lambda: service.twin(device).properties.reported.get("after"), "the reported property")
+    await asyncio.to_thread(
+        until, lambda: service.twin(device).properties.reported.get("after"), "the reported property"
+    )
     await raw.subscribe(desired)
     topic, _, _, _ = await raw.message()
     assert topic == f"$iothub/twin/PATCH/properties/desired/?$version={version}"

@@ -52,7 +52,14 @@ async def test_will_with_an_unsupported_topic_is_ignored(hub, device):
 async def test_mqtt_31_is_refused_after_the_token_is_checked(hub, device):
     for token, code in ((device.token(), 1), (device.token(hub.device(f"{device.id}-other").primary), 5), ("wrong", 5)):
         mqtt = await Mqtt.open(hub)
-        body = text("MQIsdp") + bytes([3, 0xC2]) + struct.pack(">H", 60) + text(device.id) + text(device.user) + text(token)
+        body = (
+            text("MQIsdp")
+            + bytes([3, 0xC2])
+            + struct.pack(">H", 60)
+            + text(device.id)
+            + text(device.user)
+            + text(token)
+        )
         mqtt.send(packet(0x10, body))
         assert await mqtt.return_code() == code
 
@@ -76,7 +83,8 @@ async def test_wolfssl_stays_connected_with_tls_13(hub, device, tmp_path):
     program = tmp_path / "wolfssl"
     subprocess.run(["cc", Path(__file__).with_name("wolfssl.c"), "-o", program, "-lwolfssl"], check=True)
     process = await asyncio.create_subprocess_exec(
-        program, "localhost", "8883", hub.ca, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        program, "localhost", "8883", hub.ca, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    )
     mqtt = MqttDevice(process.stdout, process.stdin)
     mqtt.send_connect(device.id, device.user, device.token())
     assert await mqtt.return_code() == 0

@@ -26,7 +26,8 @@ def certificate(hub):
 
 def send_sync(hub, device, messages):
     client = IoTHubDeviceClient.create_from_connection_string(
-        device.connection_string, server_verification_cert=certificate(hub))
+        device.connection_string, server_verification_cert=certificate(hub)
+    )
     client.connect()
     for message in messages:
         client.send_message(python_message(message))
@@ -36,7 +37,8 @@ def send_sync(hub, device, messages):
 async def send_async(hub, batches):
     async def one(device, messages):
         client = AsyncDeviceClient.create_from_connection_string(
-            device.connection_string, server_verification_cert=certificate(hub))
+            device.connection_string, server_verification_cert=certificate(hub)
+        )
         await client.connect()
         for message in messages:
             await client.send_message(python_message(message))
@@ -53,9 +55,32 @@ def send_mosquitto(hub, device, messages):
         # message can use QoS 0.
         qos = "0" if number == len(messages) - 1 else "1"
         subprocess.run(
-            ["mosquitto_pub", "-V", "mqttv311", "-h", "localhost", "-p", "8883", "--cafile", hub.ca, "-q", qos,
-             "-i", device.id, "-u", device.user, "-P", device.token(), "-t", device.topic + bag(message), "-s"],
-            input=message["body"], check=True, timeout=60, capture_output=True,
+            [
+                "mosquitto_pub",
+                "-V",
+                "mqttv311",
+                "-h",
+                "localhost",
+                "-p",
+                "8883",
+                "--cafile",
+                hub.ca,
+                "-q",
+                qos,
+                "-i",
+                device.id,
+                "-u",
+                device.user,
+                "-P",
+                device.token(),
+                "-t",
+                device.topic + bag(message),
+                "-s",
+            ],
+            input=message["body"],
+            check=True,
+            timeout=60,
+            capture_output=True,
         )
 
 
@@ -76,8 +101,10 @@ def sent(hub):
         jobs = [pool.submit(send_sync, hub, *batch) for batch in batches["python-sync"]]
         jobs += [pool.submit(send_mosquitto, hub, *batch) for batch in batches["mosquitto"]]
         jobs.append(pool.submit(lambda: asyncio.run(send_async(hub, batches["python-async"]))))
-        request = [{"connectionString": device.connection_string, "messages": [sendable(m) for m in messages]}
-                   for device, messages in batches["node"]]
+        request = [
+            {"connectionString": device.connection_string, "messages": [sendable(m) for m in messages]}
+            for device, messages in batches["node"]
+        ]
         jobs.append(pool.submit(node, hub, "send.mjs", request))
         for job in jobs:
             job.result(300)
@@ -138,4 +165,5 @@ def test_both_sdks_read_the_same_events(hub, sent):
     for partition, events in python.items():
         names = ("sequence", "offset", "enqueued", "key", "body", "device")
         assert [[event[name] for name in names] for event in events] == [
-            [event[name] for name in names] for event in other[partition]]
+            [event[name] for name in names] for event in other[partition]
+        ]

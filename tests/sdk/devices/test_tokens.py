@@ -28,8 +28,12 @@ def send_through(client, body):
 
 
 def connect_and_send(hub, connection_string, body):
-    send_through(IoTHubDeviceClient.create_from_connection_string(
-        connection_string, server_verification_cert=certificate(hub), connection_retry=False), body)
+    send_through(
+        IoTHubDeviceClient.create_from_connection_string(
+            connection_string, server_verification_cert=certificate(hub), connection_retry=False
+        ),
+        body,
+    )
 
 
 def test_sdks_connect_with_primary_secondary_and_policy_keys(hub, device):
@@ -39,8 +43,12 @@ def test_sdks_connect_with_primary_secondary_and_policy_keys(hub, device):
     connect_and_send(hub, device.connection_string.replace(device.primary, device.secondary), "secondary")
     # The Python SDK needs a complete token for a policy. The Node SDK accepts the policy in the connection string.
     token = sas.token(f"localhost/devices/{device.id}", key, owner)
-    send_through(IoTHubDeviceClient.create_from_sastoken(
-        token, server_verification_cert=certificate(hub), connection_retry=False), "policy, Python")
+    send_through(
+        IoTHubDeviceClient.create_from_sastoken(
+            token, server_verification_cert=certificate(hub), connection_retry=False
+        ),
+        "policy, Python",
+    )
     by_policy = f"HostName=localhost;DeviceId={device.id};SharedAccessKeyName={owner};SharedAccessKey={key}"
     body = base64.b64encode(b"policy, Node").decode()
     node(hub, "send.mjs", [{"connectionString": by_policy, "messages": [{"body": body, "app": []}]}])
@@ -62,8 +70,10 @@ async def test_scopes_of_policy_tokens(hub, device):
     policy = sas.parse(hub.service)
     owner, key = policy["SharedAccessKeyName"], policy["SharedAccessKey"]
     for token in [
-        sas.token("localhost", key, owner), sas.token("localhost/devices", key, owner),
-        sas.token(f"localhost/devices/{device.id}", key, owner), sas.token(f"LOCALHOST/devices/{device.id}", device.primary),
+        sas.token("localhost", key, owner),
+        sas.token("localhost/devices", key, owner),
+        sas.token(f"localhost/devices/{device.id}", key, owner),
+        sas.token(f"LOCALHOST/devices/{device.id}", device.primary),
     ]:
         await (await Mqtt.connect(device, password=token)).disconnect()
 
@@ -112,7 +122,12 @@ async def test_wrong_credentials_are_refused_with_code_5(hub, device):
         ("password that is not a token", device.id, device.user, "password"),
         ("password that is not UTF-8", device.id, device.user, b"\xff"),
         ("not decodable", device.id, device.user, "SharedAccessSignature sr=%zz&sig=%%%&se=x"),
-        ("signature of the wrong length", device.id, device.user, "SharedAccessSignature sr=localhost&sig=QQ&se=2000000000"),
+        (
+            "signature of the wrong length",
+            device.id,
+            device.user,
+            "SharedAccessSignature sr=localhost&sig=QQ&se=2000000000",
+        ),
         ("user of another device", device.id, other.user, device.token()),
         ("client id of another device", other.id, device.user, device.token()),
         ("user of another hub", device.id, f"elsewhere.example/{device.id}/", device.token()),

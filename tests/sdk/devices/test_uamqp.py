@@ -19,8 +19,9 @@ each_transport = pytest.mark.parametrize("transport", TRANSPORTS)
 
 def message(body, **properties):
     app = properties.pop("app", None)
-    return uamqp.Message(body, properties=MessageProperties(**properties) if properties else None,
-                         application_properties=app)
+    return uamqp.Message(
+        body, properties=MessageProperties(**properties) if properties else None, application_properties=app
+    )
 
 
 @each_transport
@@ -29,8 +30,10 @@ def test_telemetry_in_batches_and_single_messages(hub, device, transport):
         sender = c.sender("messages/events")
         # The C SDK calculates the size of its batches from this value, and sends nothing if it is 0 or missing.
         assert sender.message_handler._link.peer_max_message_size == 262_144
-        inner = [message(b"%d" % number, message_id=f"m{number}", content_type="application/json",
-                         app={"n": str(number)}) for number in range(20)]
+        inner = [
+            message(b"%d" % number, message_id=f"m{number}", content_type="application/json", app={"n": str(number)})
+            for number in range(20)
+        ]
         # A message object can only be sent once, so create the first message again.
         first = message(b"0", message_id="m0", content_type="application/json", app={"n": "0"})
         sender.send_message(uamqp.BatchMessage(inner))
@@ -87,8 +90,9 @@ def test_outcomes_of_c2d_messages(hub, device, transport):
             assert plain(one.properties.message_id) == f"{device.id}-{name}"
             assert len(one.delivery_tag) == 16
             annotations = {plain(key): value for key, value in one.annotations.items()}
-            assert {"iothub-enqueuedtime", "iothub-deliverycount", "x-opt-sequence-number",
-                    "x-opt-lock-token"} <= set(annotations)
+            assert {"iothub-enqueuedtime", "iothub-deliverycount", "x-opt-sequence-number", "x-opt-lock-token"} <= set(
+                annotations
+            )
         assert received["accept"][0].accept() and received["reject"][0].reject()
         assert received["release"][0].release()
         until(lambda: read_some() or len(received["release"]) == 2, "the abandoned command again")
@@ -145,7 +149,8 @@ def test_all_features_share_one_session(hub, device):
 
 def test_wrong_token_is_an_authentication_error(device):
     other = device.hub.device(device.id + "-x")
-    with pytest.raises((uamqp.errors.TokenAuthFailure, uamqp.errors.AuthenticationException,
-                        uamqp.errors.TokenExpired)):
+    with pytest.raises(
+        (uamqp.errors.TokenAuthFailure, uamqp.errors.AuthenticationException, uamqp.errors.TokenExpired)
+    ):
         with CDevice(device, token=other.token()) as c:
             c.sender("messages/events")

@@ -35,8 +35,11 @@ def test_upload_survives_a_crash(new_hub):
     blob.stage_block("000001", b"after")
     blob.commit_block_list([BlobBlock("000000"), BlobBlock("000001")])
     assert blob.download_blob().readall() == b"before, after"
-    request(device, "/notifications", {"correlationId": info["correlationId"], "isSuccess": True, "statusCode": 200,
-                                       "statusDescription": ""})
+    request(
+        device,
+        "/notifications",
+        {"correlationId": info["correlationId"], "isSuccess": True, "statusCode": 200, "statusDescription": ""},
+    )
 
 
 def test_upload_starts_with_the_deprecated_get(new_hub):
@@ -54,8 +57,9 @@ def storage(log_path, program):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     with open(log_path, "wb") as log:
-        process = subprocess.Popen([*program, str(port)], stdin=subprocess.DEVNULL, stdout=log,
-                                   stderr=subprocess.STDOUT)
+        process = subprocess.Popen(
+            [*program, str(port)], stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT
+        )
 
     def is_listening():
         assert process.poll() is None, log_path.read_text()
@@ -73,8 +77,18 @@ def storage(log_path, program):
 @pytest.fixture
 def azurite(tmp_path):
     sdk = os.environ["IRONHUB_SDK"] + "/node/"
-    program = [sdk + "node", sdk + "node_modules/azurite/dist/src/blob/main.js", "--blobHost", "127.0.0.1",
-               "--location", str(tmp_path), "--silent", "--disableTelemetry", "--skipApiVersionCheck", "--blobPort"]
+    program = [
+        sdk + "node",
+        sdk + "node_modules/azurite/dist/src/blob/main.js",
+        "--blobHost",
+        "127.0.0.1",
+        "--location",
+        str(tmp_path),
+        "--silent",
+        "--disableTelemetry",
+        "--skipApiVersionCheck",
+        "--blobPort",
+    ]
     with storage(tmp_path / "azurite.log", program) as address:
         yield address
 
@@ -109,7 +123,12 @@ def test_uploads_to_azure_blob_storage(new_hub, azurite):
         info = storage_info(device, name)
         assert (info["containerName"], info["blobName"]) == (f"{ACCOUNT}/uploads", f"remote/{stored}")
         assert f"http://{info['hostName']}" == azurite
-        completed = {"correlationId": info["correlationId"], "isSuccess": True, "statusCode": 200, "statusDescription": ""}
+        completed = {
+            "correlationId": info["correlationId"],
+            "isSuccess": True,
+            "statusCode": 200,
+            "statusDescription": "",
+        }
         assert call(device, "/notifications", completed).status == 400, "the blob does not exist yet"
         blob = BlobClient.from_blob_url(url(info, "http"), max_single_put_size=1 << 20, max_block_size=1 << 19)
         blob.upload_blob(CONTENT)
@@ -140,9 +159,15 @@ def test_uploads_to_an_s3_bucket(new_hub, s3):
     secret = "wJalrXUtnFEMI"
     account = {"aws_access_key_id": "AKID", "aws_secret_access_key": secret, "region_name": "eu-central-1"}
     bucket = boto3.resource("s3", endpoint_url=s3, **account).create_bucket(
-        Bucket="uploads", CreateBucketConfiguration={"LocationConstraint": "eu-central-1"})
-    hub = new_hub("--upload-storage", f"s3://uploads?region=eu-central-1&endpoint={s3}", "--upload-key-id", "AKID",
-                  env={"IRONHUB_UPLOAD_KEY": secret})
+        Bucket="uploads", CreateBucketConfiguration={"LocationConstraint": "eu-central-1"}
+    )
+    hub = new_hub(
+        "--upload-storage",
+        f"s3://uploads?region=eu-central-1&endpoint={s3}",
+        "--upload-key-id",
+        "AKID",
+        env={"IRONHUB_UPLOAD_KEY": secret},
+    )
     device = start(hub).device("remote")
     for name in ["plain", "a folder/content ä#1%2F.bin"]:
         info = storage_info(device, name)
@@ -150,7 +175,12 @@ def test_uploads_to_an_s3_bucket(new_hub, s3):
         assert f"http://{info['hostName']}" == s3
         address = url(info, "http")
         assert f"X-Amz-Signature={signature_v4('PUT', address, secret)}" in address
-        completed = {"correlationId": info["correlationId"], "isSuccess": True, "statusCode": 200, "statusDescription": ""}
+        completed = {
+            "correlationId": info["correlationId"],
+            "isSuccess": True,
+            "statusCode": 200,
+            "statusDescription": "",
+        }
         assert call(device, "/notifications", completed).status == 400, "the blob does not exist yet"
         assert requests.put(address, data=CONTENT, timeout=60).status_code == 200
         assert bucket.Object(f"remote/{name}").get()["Body"].read() == CONTENT

@@ -19,7 +19,8 @@ def sent(hub):
     messages = [variant(device.id, number) for number in range(COUNT)]
     with open(hub.ca, encoding="ascii") as file:
         client = IoTHubDeviceClient.create_from_connection_string(
-            device.connection_string, server_verification_cert=file.read(), websockets=True)
+            device.connection_string, server_verification_cert=file.read(), websockets=True
+        )
     client.connect()
     for message in messages:
         client.send_message(python_message(message))

@@ -29,7 +29,9 @@ def block(page, words):
 
 def copy_examples(folder):
     """Copies `examples` without the files that somebody has installed there."""
-    installed = shutil.ignore_patterns(".venv", "node_modules", "target", "build", "azure-iot-sdk-c", "quickstart", "hub.p12")
+    installed = shutil.ignore_patterns(
+        ".venv", "node_modules", "target", "build", "azure-iot-sdk-c", "quickstart", "hub.p12"
+    )
     shutil.copytree(ROOT / "examples", folder / "examples", ignore=installed)
 
 
@@ -43,13 +45,20 @@ class Terminal:
         self.file = tempfile.NamedTemporaryFile()
         path = [Path(os.environ["IRONHUB_BIN"]).parent, SDK / "node", os.environ["PATH"]]
         # Variables of the machine could make a program trust the hub although the page forgets to.
-        variables = {name: value for name, value in os.environ.items() if name not in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")}
+        variables = {
+            name: value for name, value in os.environ.items() if name not in ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE")
+        }
         with open(self.file.name, "ab") as output:
             fcntl.flock(output, fcntl.LOCK_EX)
             self.process = subprocess.Popen(
-                [*prefix, "bash", "-euo", "pipefail", "-c", script], cwd=folder, start_new_session=True,
+                [*prefix, "bash", "-euo", "pipefail", "-c", script],
+                cwd=folder,
+                start_new_session=True,
                 env={**variables, "PATH": ":".join(map(str, path)), "PYTHONUNBUFFERED": "1"},
-                stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT)
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=subprocess.STDOUT,
+            )
 
     @property
     def output(self):
@@ -57,7 +66,10 @@ class Terminal:
 
     def expect(self, text, count=1):
         """Waits until the script has printed this text so many times."""
-        until(lambda: self.process.poll() is not None or self.output.count(text) >= count, lambda: f"{text} in:\n{self.output}")
+        until(
+            lambda: self.process.poll() is not None or self.output.count(text) >= count,
+            lambda: f"{text} in:\n{self.output}",
+        )
         assert self.output.count(text) >= count, self.output
 
     def finish(self, status=0):

@@ -49,7 +49,9 @@ def test_firmware_reaches_the_fleet_only_after_the_canary(hub, terminals):
 
     stopped = terminals.run(SHELL + bad_image, status=1)
     assert "canary-1\tNot a gzipped file" in stopped and "fleet:" not in stopped
-    desired = terminals.run("ironhub query \"SELECT properties.desired.firmware.version FROM devices WHERE IS_DEFINED(tags.stage)\"")
+    desired = terminals.run(
+        'ironhub query "SELECT properties.desired.firmware.version FROM devices WHERE IS_DEFINED(tags.stage)"'
+    )
     assert desired.split() == ["2.0"] * 3
     for device in ("canary-1", "fleet-1", "fleet-2"):
         assert (terminals.folder / "devices" / device / "firmware").read_bytes() == image
@@ -80,7 +82,9 @@ def test_variables_make_python_programs_trust_the_hub(hub, terminals):
 @NEEDS_TOOLS
 def test_trust_store_of_java(hub, terminals):
     jars = java_directory()
-    terminals.run(f"{SHELL}{block('docs/guides/trust.md', 'keytool')}java -cp '{jars}/jars/*' examples/java/QuickStart.java service")
+    terminals.run(
+        f"{SHELL}{block('docs/guides/trust.md', 'keytool')}java -cp '{jars}/jars/*' examples/java/QuickStart.java service"
+    )
 
 
 def test_hub_for_one_command(terminals):
@@ -102,7 +106,9 @@ def test_node_red(terminals):
     node_red.expect("temperature", 50)
     terminals.run("ironhub events --from earliest --count 50")
     with pytest.raises(urllib.error.HTTPError, match="401"):
-        urllib.request.urlopen(urllib.request.Request("http://127.0.0.1:1880/ironhub", b"[]", {"Content-Type": "application/json"}))
+        urllib.request.urlopen(
+            urllib.request.Request("http://127.0.0.1:1880/ironhub", b"[]", {"Content-Type": "application/json"})
+        )
 
 
 @NEEDS_TOOLS

@@ -16,5 +16,11 @@ def test_page_leads_to_the_first_message(new_hub, tmp_path):
         assert "not_enrolled" in terminals.run(shell + refused)
         assert "sn-001 sent a message with batch/sn-001.pem" in terminals.run(shell + issued)
         assert terminals.run("ironhub query \"SELECT deviceId FROM devices WHERE tags.series = 'a'\"").count("sn-") == 3
-    assert sorted(file.name for file in (tmp_path / "batch").iterdir()) == ["sn-001.csr", "sn-001.key", "sn-001.pem", "sn-002.csr", "sn-002.key"]
+    assert sorted(file.name for file in (tmp_path / "batch").iterdir()) == [
+        "sn-001.csr",
+        "sn-001.key",
+        "sn-001.pem",
+        "sn-002.csr",
+        "sn-002.key",
+    ]
     assert "BEGIN CERTIFICATE" in (tmp_path / "devices-ca.pem").read_text()

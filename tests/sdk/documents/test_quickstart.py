@@ -119,12 +119,15 @@ def read_crates(text):
     return [*manifest["dependencies"].items(), *manifest["build-dependencies"].items()]
 
 
-@pytest.mark.parametrize(("example", "tested", "read"), [
-    ("python/requirements.txt", "requirements.txt", read_requirements),
-    ("node/package.json", "node/package.json", read_packages),
-    ("java/pom.xml", "java/pom.xml", read_artifacts),
-    ("rust/Cargo.toml", "rust/Cargo.toml", read_crates),
-])
+@pytest.mark.parametrize(
+    ("example", "tested", "read"),
+    [
+        ("python/requirements.txt", "requirements.txt", read_requirements),
+        ("node/package.json", "node/package.json", read_packages),
+        ("java/pom.xml", "java/pom.xml", read_artifacts),
+        ("rust/Cargo.toml", "rust/Cargo.toml", read_crates),
+    ],
+)
 def test_examples_name_the_tested_versions(example, tested, read):
     named = read((ROOT / "examples" / example).read_text())
     installed = read((ROOT / "tests/sdk" / tested).read_text())
@@ -144,8 +147,10 @@ def add_machine(terminals):
     machine = terminals.start("echo started; sleep infinity", prefix=["unshare", "--net"])
     machine.expect("started")
     enter = ["nsenter", f"--net=/proc/{machine.process.pid}/ns/net"]
-    terminals.run(f"ip link add hub type veth peer name device netns {machine.process.pid}\n"
-                  "ip address add 192.0.2.10/24 dev hub; ip link set hub up")
+    terminals.run(
+        f"ip link add hub type veth peer name device netns {machine.process.pid}\n"
+        "ip address add 192.0.2.10/24 dev hub; ip link set hub up"
+    )
     terminals.start("ip address add 192.0.2.20/24 dev device; ip link set device up; ip link set lo up", enter).finish()
     return enter
 

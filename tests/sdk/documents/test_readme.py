@@ -24,7 +24,8 @@ def test_python_readers_are_not_slowed_down_by_idle_partitions(hub, tmp_path):
     with Terminals(tmp_path) as terminals:
         readers = [
             terminals.start(python(read)),
-            terminals.start(f"{PREPARE}{SDK}/venv/bin/python {ROOT}/examples/python/quickstart.py events")]
+            terminals.start(f"{PREPARE}{SDK}/venv/bin/python {ROOT}/examples/python/quickstart.py events"),
+        ]
         terminals.run(python(send))
         # `receive` of the synchronous client would need ten minutes for them.
         terminals.run("ironhub device simulate dev1 --messages 100 --interval 1ms --body simulated")

@@ -18,6 +18,7 @@ numbers = itertools.count(1)
 @pytest.fixture
 def tree(hub):
     """The gateways `top` and below it `below`, each with a child, and `other` beside them."""
+
     class Tree:
         number = next(numbers)
         top = Gateway(hub, f"Top-{number}")
@@ -77,8 +78,13 @@ def test_scope_contains_the_gateway_its_children_and_their_modules(hub, tree):
     keys = {"primaryKey": leaf.primary, "secondaryKey": leaf.secondary}
     assert (found["authentication"]["type"], found["authentication"]["symmetricKey"]) == ("sas", keys)
     assert {name: value for name, value in found.items() if name != "authentication"} == {
-        "deviceId": leaf.id, "generationId": leaf.record["generationId"], "status": "enabled",
-        "capabilities": {"iotEdge": False}, "deviceScope": top.scope, "parentScopes": [top.scope]}
+        "deviceId": leaf.id,
+        "generationId": leaf.record["generationId"],
+        "status": "enabled",
+        "capabilities": {"iotEdge": False},
+        "deviceScope": top.scope,
+        "parentScopes": [top.scope],
+    }
     assert (devices[top.id]["capabilities"], devices[top.id]["parentScopes"]) == ({"iotEdge": True}, [])
     assert devices[tree.below.id]["deviceScope"] == tree.below.scope
     names = [(module["deviceId"], module["moduleId"]) for module in scope["modules"]]
@@ -118,8 +124,12 @@ def test_only_edge_hub_reads_scopes_at_and_below_its_device(hub, tree):
         "a device that is no gateway": top.page(f"{leaf.id};{top.id}"),
         "a device that does not exist": top.page(f"nobody;{top.id}"),
         "an ordinary device": ask(
-            hub, "POST", f"{of_leaf}/devicesAndModulesInTargetDeviceScope?{EDGE_API}",
-            {"pageSize": 10, "authChain": leaf.id}, sas.token(f"localhost{of_leaf}", keys[0])),
+            hub,
+            "POST",
+            f"{of_leaf}/devicesAndModulesInTargetDeviceScope?{EDGE_API}",
+            {"pageSize": 10, "authChain": leaf.id},
+            sas.token(f"localhost{of_leaf}", keys[0]),
+        ),
     }
     assert {why: answer[0] for why, answer in refused.items()} == dict.fromkeys(refused, 401)
     assert all("symmetricKey" not in str(answer) for answer in refused.values())
@@ -173,8 +183,12 @@ def test_requests_of_gateways_with_special_characters_in_their_ids(hub, name):
     for other in (quoted(name), quoted(quoted(name))):
         hub.registry.create(other, capabilities={"iotEdge": True})
         keys, expiry = new_keys(), int(time.time()) + 3600
-        changed = hub.registry.request("PUT", f"/devices/{quoted(other)}/modules/$edgeHub", {
-            "deviceId": other, "moduleId": "$edgeHub", "authentication": sas_keys(keys)}, {"If-Match": "*"})
+        changed = hub.registry.request(
+            "PUT",
+            f"/devices/{quoted(other)}/modules/$edgeHub",
+            {"deviceId": other, "moduleId": "$edgeHub", "authentication": sas_keys(keys)},
+            {"If-Match": "*"},
+        )
         assert changed.status == 200, changed
         for resource in (audience(other, "$edgeHub"), audience(quoted(other), quoted("$edgeHub"))):
             assert gateway.page(token=signed(resource, keys[0], expiry))[0] == 401
@@ -194,8 +208,10 @@ def test_disabled_gateway_learns_the_reason(hub, tree):
 
 def test_older_releases_read_the_scope_with_get_requests(hub, tree):
     top = tree.top
-    target = (f"/devices/{top.id}/modules/$edgeHub/devicesAndModulesInDeviceScope"
-              "?deviceCount=2&continuationToken=&api-version=2018-08-30-preview")
+    target = (
+        f"/devices/{top.id}/modules/$edgeHub/devicesAndModulesInDeviceScope"
+        "?deviceCount=2&continuationToken=&api-version=2018-08-30-preview"
+    )
     found = []
     while target:
         status, scope = ask(hub, "GET", target, token=top.service_token())
@@ -204,8 +220,10 @@ def test_older_releases_read_the_scope_with_get_requests(hub, tree):
         target = scope["continuationLink"]
     devices = [(top.id, None), (tree.leaf.id, None), (tree.below.id, None)]
     assert sorted(found, key=str) == sorted([*devices, (top.id, "$edgeAgent"), (top.id, "$edgeHub")], key=str)
-    one = (f"/devices/{top.id}/modules/$edgeHub/deviceAndModuleInDeviceScope"
-           "?api-version=2018-08-30-preview&targetModuleId=")
+    one = (
+        f"/devices/{top.id}/modules/$edgeHub/deviceAndModuleInDeviceScope"
+        "?api-version=2018-08-30-preview&targetModuleId="
+    )
     status, found = ask(hub, "GET", f"{one}&targetDeviceId={tree.leaf.id}", token=top.service_token())
     assert (status, [device["deviceId"] for device in found["devices"]]) == (200, [tree.leaf.id])
     for wrong in (tree.other.id, ""):
@@ -217,12 +235,22 @@ def test_edge_hub_manages_modules_of_devices_below_it(hub, tree):
     top, leaf = tree.top, tree.leaf
     chain = f"{leaf.id};{top.id}"
     # The service SDK sends every member that it knows.
-    nothing = dict.fromkeys([
-        "generationId", "etag", "connectionState", "connectionStateUpdatedTime", "lastActivityTime",
-        "cloudToDeviceMessageCount", "authentication", "managedBy"])
+    nothing = dict.fromkeys(
+        [
+            "generationId",
+            "etag",
+            "connectionState",
+            "connectionStateUpdatedTime",
+            "lastActivityTime",
+            "cloudToDeviceMessageCount",
+            "authentication",
+            "managedBy",
+        ]
+    )
     module = {"moduleId": "m", "deviceId": leaf.id, **nothing}
     put = lambda chain=chain, module=module, **options: top.call(  # noqa: E731
-        "putModuleOnBehalfOf", {"authChain": chain, "module": module}, "PUT", **options)
+        "putModuleOnBehalfOf", {"authChain": chain, "module": module}, "PUT", **options
+    )
     status, made = put()
     assert (status, made["moduleId"], made["deviceId"]) == (200, "m", leaf.id) and made["generationId"]
     assert put()[0] == 409
@@ -268,14 +296,24 @@ def test_parent_must_be_an_existing_edge_device_above(hub, tree):
     assert (answer.status, answer.json["isSuccessful"]) == (200, True)
     orphan = hub.registry.get("orphan").json
     assert (orphan["deviceScope"], orphan["parentScopes"]) == (gone, [gone])
-    cycle = {"id": top.id, "importMode": "update", "capabilities": {"iotEdge": True}, "parentScopes": [tree.below.scope]}
+    cycle = {
+        "id": top.id,
+        "importMode": "update",
+        "capabilities": {"iotEdge": True},
+        "parentScopes": [tree.below.scope],
+    }
     assert hub.registry.request("POST", "/devices", [cycle]).status == 400
     hub.registry.delete("orphan")
     # In a file a child may stand before its parent.
     late = "ms-azure-iot-edge://late-7"
-    job, log = import_lines(hub, [
-        {"id": "early", "deviceScope": late}, {"id": "orphan", "deviceScope": gone},
-        {"id": "late", "deviceScope": late, "capabilities": {"iotEdge": True}}])
+    job, log = import_lines(
+        hub,
+        [
+            {"id": "early", "deviceScope": late},
+            {"id": "orphan", "deviceScope": gone},
+            {"id": "late", "deviceScope": late, "capabilities": {"iotEdge": True}},
+        ],
+    )
     assert (job["status"], job["processedCount"], job["failedCount"]) == ("completed", 3, 1)
     assert [(fault["line"], fault["deviceId"], fault["errorCode"]) for fault in log] == [(2, "orphan", 400004)]
     assert hub.registry.get("early").json["parentScopes"] == [late]
@@ -294,7 +332,7 @@ def test_pages_of_a_scope_of_1000_children_cost_about_as_much_as_those_of_a_smal
     for gateway, count in ((small, 10), (large, 1000)):
         items = [{"id": f"{gateway.id}-{n:04}", "deviceScope": gateway.scope} for n in range(count)]
         for first in range(0, count, 100):
-            assert hub.registry.request("POST", "/devices", items[first:first + 100]).status == 200
+            assert hub.registry.request("POST", "/devices", items[first : first + 100]).status == 200
     process = hub.process
     found, link, start = set(), None, processor_seconds(process)
     for pages in itertools.count(1):

@@ -22,6 +22,7 @@ numbers = itertools.count(1)
 @pytest.fixture
 def tree(hub):
     """The gateways `top` and below it `below`, each with a child, and `other` beside them."""
+
     class Tree:
         number = next(numbers)
         top = Gateway(hub, f"top-{number}")
@@ -53,9 +54,14 @@ def refused(tree):
     """(gateway, identity, chain) that are next to it."""
     top, below, other = tree.top, tree.below, tree.other
     return [
-        (top, top.id, None), (top, other.id, None), (top, f"{other.id}/$edgeHub", None),
-        (top, f"{tree.leaf.id}/none", None), (top, "nobody", None),
-        (below, tree.leaf.id, None), (below, f"{top.id}/temp", None), (below, top.id, None),
+        (top, top.id, None),
+        (top, other.id, None),
+        (top, f"{other.id}/$edgeHub", None),
+        (top, f"{tree.leaf.id}/none", None),
+        (top, "nobody", None),
+        (below, tree.leaf.id, None),
+        (below, f"{top.id}/temp", None),
+        (below, top.id, None),
         (other, tree.leaf.id, f"{tree.leaf.id};{top.id};{other.id}"),
     ]
 
@@ -143,10 +149,16 @@ async def test_connections_of_gateways_with_special_characters_in_their_ids(hub,
 async def test_edge_hub_token_is_refused_for_other_requests(hub, tree):
     top, leaf = tree.top, tree.leaf
     for method, path in [
-        ("GET", f"/devices/{leaf.id}"), ("GET", f"/devices/{leaf.id}/modules"), ("GET", f"/twins/{leaf.id}"),
-        ("POST", f"/devices/{leaf.id}/messages/events"), ("GET", f"/devices/{leaf.id}/messages/deviceBound"),
-        ("POST", f"/devices/{leaf.id}/files"), ("GET", f"/devices/{top.id}"), ("GET", "/devices"),
-        ("GET", f"/devices/{top.id}/modules"), ("DELETE", f"/devices/{top.id}/modules/temp"),
+        ("GET", f"/devices/{leaf.id}"),
+        ("GET", f"/devices/{leaf.id}/modules"),
+        ("GET", f"/twins/{leaf.id}"),
+        ("POST", f"/devices/{leaf.id}/messages/events"),
+        ("GET", f"/devices/{leaf.id}/messages/deviceBound"),
+        ("POST", f"/devices/{leaf.id}/files"),
+        ("GET", f"/devices/{top.id}"),
+        ("GET", "/devices"),
+        ("GET", f"/devices/{top.id}/modules"),
+        ("DELETE", f"/devices/{top.id}/modules/temp"),
     ]:
         body = b"{}" if method == "POST" else None
         answer = await asyncio.to_thread(hub.registry.request, method, path, body, None, top.service_token())

@@ -53,7 +53,9 @@ def modules(images):
 
 
 def base(**images):
-    return {"modulesContent": {"$edgeAgent": {"properties.desired": {"schemaVersion": "1.1", "modules": modules(images)}}}}
+    return {
+        "modulesContent": {"$edgeAgent": {"properties.desired": {"schemaVersion": "1.1", "modules": modules(images)}}}
+    }
 
 
 def layer(**images):
@@ -115,7 +117,9 @@ def test_gateway_has_50_modules_besides_its_runtime(hub):
     for count, expected in [(51, [400, 400]), (50, [204, 200])]:
         modules = {f"m{number}": {"type": "docker"} for number in range(count)}
         content = {"modulesContent": {"$edgeAgent": {"properties.desired": {"modules": modules}}}}
-        answers = [registry.request("POST", f"/devices/{gateway.id}/applyConfigurationContent", content),
-                   registry.request("PUT", "/configurations/fifty", {"content": content})]
+        answers = [
+            registry.request("POST", f"/devices/{gateway.id}/applyConfigurationContent", content),
+            registry.request("PUT", "/configurations/fifty", {"content": content}),
+        ]
         assert [answer.status for answer in answers] == expected, answers
     assert registry.request("DELETE", "/configurations/fifty", headers={"If-Match": "*"}).status == 204

@@ -75,7 +75,12 @@ def consume(hub, client, container, count):
     """Runs consumers of this SDK until every event is checkpointed. Returns the bodies of the events that they read, and
     the number of partitions of each consumer."""
     request = {
-        "connectionString": hub.events, "group": client, "storage": hub.storage, "container": container, "consumers": count}
+        "connectionString": hub.events,
+        "group": client,
+        "storage": hub.storage,
+        "container": container,
+        "consumers": count,
+    }
     output = ask(hub, "go", "checkpoints", request) if client == "go" else node(hub, "checkpoints.mjs", request)
     assert output["errors"] == []
     return output

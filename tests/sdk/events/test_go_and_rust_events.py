@@ -28,7 +28,11 @@ class Reader:
         self.web_socket = web_socket
 
     def read(self, partitions=None, group="$Default", connection_string=None):
-        request = {"connectionString": connection_string or self.hub.events, "group": group, "webSocket": self.web_socket}
+        request = {
+            "connectionString": connection_string or self.hub.events,
+            "group": group,
+            "webSocket": self.web_socket,
+        }
         if partitions is not None:
             request["partitions"] = partitions
         return ask(self.hub, self.language, "events", request)
@@ -49,6 +53,7 @@ def reader(hub, sent, request):
 @pytest.fixture(scope="module")
 def sent(hub):
     """Sends messages from several devices, and returns them by device. The hub receives no other messages."""
+
     async def send(device, messages):
         connection = await Mqtt.connect(device)
         for message in messages:
@@ -81,7 +86,9 @@ def test_all_events_are_read_in_order(hub, sent, reader):
         assert [normalize(event) for event in events] == [expected(message) for message in messages], device
     names = ("partition", "sequence", "offset", "enqueued", "key", "device")
     for name, events in eventhub.read_all(hub).items():
-        assert [[event[key] for key in names] for event in found[name]] == [[event[key] for key in names] for event in events]
+        assert [[event[key] for key in names] for event in found[name]] == [
+            [event[key] for key in names] for event in events
+        ]
 
 
 def test_properties_are_the_same_as_in_python(hub, reader):
@@ -94,7 +101,9 @@ def test_properties_are_the_same_as_in_python(hub, reader):
             assert properties == {
                 "first": expected_properties["beginning_sequence_number"],
                 "last": expected_properties["last_enqueued_sequence_number"],
-                "offset": expected_properties["last_enqueued_offset"], "empty": expected_properties["is_empty"]}
+                "offset": expected_properties["last_enqueued_offset"],
+                "empty": expected_properties["is_empty"],
+            }
 
 
 def test_receiver_starts_at_the_position(reader, partition):
@@ -102,13 +111,14 @@ def test_receiver_starts_at_the_position(reader, partition):
     expected_numbers = [event["sequence"] for event in events]
     middle = events[5]
     for position, first in (
-            ({"earliest": True}, 0),
-            ({"offset": middle["offset"]}, 6),
-            ({"offset": middle["offset"], "inclusive": True}, 5),
-            ({"sequenceNumber": middle["sequence"]}, 6),
-            ({"sequenceNumber": middle["sequence"], "inclusive": True}, 5),
-            ({"enqueued": middle["enqueued"]}, 6),
-            ({"enqueued": events[0]["enqueued"] - 3_600_000}, 0)):
+        ({"earliest": True}, 0),
+        ({"offset": middle["offset"]}, 6),
+        ({"offset": middle["offset"], "inclusive": True}, 5),
+        ({"sequenceNumber": middle["sequence"]}, 6),
+        ({"sequenceNumber": middle["sequence"], "inclusive": True}, 5),
+        ({"enqueued": middle["enqueued"]}, 6),
+        ({"enqueued": events[0]["enqueued"] - 3_600_000}, 0),
+    ):
         assert reader.sequences(name, position) == expected_numbers[first:], position
 
 

@@ -20,8 +20,14 @@ TIME = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$")
 def readers(hub):
     """Readers of all events that the hub creates: from the built-in log, and with enrichments from another log."""
     routes = [route(name, name, "events", "extra") for name in SOURCES]
-    put(hub, {**event_log("extra"), "routes": routes, "enrichments": [
-        {"key": "site", "value": "$twin.tags.site", "endpointNames": ["extra"]}]})
+    put(
+        hub,
+        {
+            **event_log("extra"),
+            "routes": routes,
+            "enrichments": [{"key": "site", "value": "$twin.tags.site", "endpointNames": ["extra"]}],
+        },
+    )
     logs = [Reader(hub, eventhub.entity(hub)), Reader(hub, "extra")]
     yield logs
     for reader in logs:
@@ -54,8 +60,9 @@ async def test_twin_change_events_contain_the_change(hub, device, readers, kind)
     registry = hub.registry
     registry.update_twin(identity, {"tags": {"site": "north"}, "properties": {"desired": {"p": 1, "q": {"r": 2}}}})
     registry.update_twin(identity, {"properties": {"desired": {"p": None, "q": {"r": 3}}}})
-    replaced = registry.request("PUT", path, {"tags": {"site": "south"}, "properties": {"desired": {"z": 1}}},
-                                {"If-Match": '"*"'})
+    replaced = registry.request(
+        "PUT", path, {"tags": {"site": "south"}, "properties": {"desired": {"z": 1}}}, {"If-Match": '"*"'}
+    )
     assert replaced.status == 200, replaced
     client = await Mqtt.connect(identity, client_id=f"{device.id}/m" if kind == "module" else None)
     await client.send_acked("$iothub/twin/PATCH/properties/reported/?$rid=1", b'{"rep": {"a": 1}}')
@@ -68,18 +75,38 @@ async def test_twin_change_events_contain_the_change(hub, device, readers, kind)
 
     at = lambda n, **more: {"$lastUpdatedVersion": n, **more}  # noqa: E731
     operations = [(operation, without_times(body)) for operation, body in bodies(built_in)]
-    created = {**ids, "version": 2, "tags": {}, "properties": {
-        "desired": {"$metadata": {}, "$version": 1}, "reported": {"$metadata": {}, "$version": 1}}}
+    created = {
+        **ids,
+        "version": 2,
+        "tags": {},
+        "properties": {"desired": {"$metadata": {}, "$version": 1}, "reported": {"$metadata": {}, "$version": 1}},
+    }
     assert operations[0] == ("createDeviceIdentity", created)
-    assert operations[1] == ("updateTwin", {"tags": {"site": "north"}, **changed(
-        3, "desired", {"p": 1, "q": {"r": 2}, "$version": 2}, at(2, p=at(2), q=at(2, r=at(2))))})
-    assert operations[2] == ("updateTwin", changed(
-        4, "desired", {"p": None, "q": {"r": 3}, "$version": 3}, at(3, q=at(3, r=at(3)))))
-    assert operations[3] == ("replaceTwin", {**ids, "version": 5, "tags": {"site": "south"}, "properties": {
-        "desired": {"z": 1, "$metadata": at(4, z=at(4)), "$version": 4}, "reported": {"$metadata": {}, "$version": 1}}})
+    assert operations[1] == (
+        "updateTwin",
+        {
+            "tags": {"site": "north"},
+            **changed(3, "desired", {"p": 1, "q": {"r": 2}, "$version": 2}, at(2, p=at(2), q=at(2, r=at(2)))),
+        },
+    )
+    assert operations[2] == (
+        "updateTwin",
+        changed(4, "desired", {"p": None, "q": {"r": 3}, "$version": 3}, at(3, q=at(3, r=at(3)))),
+    )
+    assert operations[3] == (
+        "replaceTwin",
+        {
+            **ids,
+            "version": 5,
+            "tags": {"site": "south"},
+            "properties": {
+                "desired": {"z": 1, "$metadata": at(4, z=at(4)), "$version": 4},
+                "reported": {"$metadata": {}, "$version": 1},
+            },
+        },
+    )
     assert operations[4][0] == "deviceConnected"
-    assert operations[5] == ("updateTwin", changed(
-        6, "reported", {"rep": {"a": 1}, "$version": 2}, {"rep": {"a": {}}}))
+    assert operations[5] == ("updateTwin", changed(6, "reported", {"rep": {"a": 1}, "$version": 2}, {"rep": {"a": {}}}))
     for event in built_in:
         app, system = event["app"], event["system"]
         names = {"hubName", "opType", "operationTimestamp", "iothub-message-schema", *ids}
@@ -89,7 +116,13 @@ async def test_twin_change_events_contain_the_change(hub, device, readers, kind)
     # Routes and enrichments use the twin after the change.
     extra = readers[1].wait_for(6, belongs_to(identity))
     assert [event["app"]["site"] for event in extra[:6]] == [
-        "$twin.tags.site", "north", "north", "south", "south", "south"]
+        "$twin.tags.site",
+        "north",
+        "north",
+        "south",
+        "south",
+        "south",
+    ]
 
 
 async def test_connection_state_events_have_an_order_and_a_reason(hub, device, readers):
@@ -109,12 +142,18 @@ async def test_connection_state_events_have_an_order_and_a_reason(hub, device, r
     assert registry.delete(device.id).status == 204
     await last.closed.wait()
     events = readers[0].wait_for(
-        8, lambda event: belongs_to(device)(event) and "sequenceNumber" in eventhub.body(event).decode())
+        8, lambda event: belongs_to(device)(event) and "sequenceNumber" in eventhub.body(event).decode()
+    )
     assert [(operation, body["reason"]) for operation, body in bodies(events)] == [
-        ("deviceConnected", "connected"), ("deviceDisconnected", "takenOver"),
-        ("deviceConnected", "connected"), ("deviceDisconnected", "closed"),
-        ("deviceConnected", "connected"), ("deviceDisconnected", "disabled"),
-        ("deviceConnected", "connected"), ("deviceDisconnected", "deleted")]
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "takenOver"),
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "closed"),
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "disabled"),
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "deleted"),
+    ]
     numbers = [body["sequenceNumber"] for _, body in bodies(events)]
     assert all(re.fullmatch("[0-9A-F]{64}", number) for number in numbers)
     assert numbers == sorted(set(numbers))
@@ -129,12 +168,22 @@ def test_bulk_requests_jobs_and_configurations_create_events(hub, readers):
 
     bulk(id="bulk", importMode="create", tags={"site": "east"})
     bulk(id="bulk", importMode="updateTwin", tags={"y": 1})
-    job = {"jobId": "events", "type": "scheduleUpdateTwin", "updateTwin": {"etag": "*", "tags": {"j": 1}},
-           "queryCondition": "deviceId = 'bulk'", "startTime": "", "maxExecutionTimeInSeconds": 60}
+    job = {
+        "jobId": "events",
+        "type": "scheduleUpdateTwin",
+        "updateTwin": {"etag": "*", "tags": {"j": 1}},
+        "queryCondition": "deviceId = 'bulk'",
+        "startTime": "",
+        "maxExecutionTimeInSeconds": 60,
+    }
     assert registry.request("PUT", "/jobs/v2/events", job).status == 200
     until(lambda: registry.request("GET", "/jobs/v2/events").json["status"] == "completed", "the job has completed")
-    configuration = {"id": "events", "content": {"deviceContent": {"properties.desired.c": 1}}, "priority": 1,
-                     "targetCondition": "deviceId = 'bulk'"}
+    configuration = {
+        "id": "events",
+        "content": {"deviceContent": {"properties.desired.c": 1}},
+        "priority": 1,
+        "targetCondition": "deviceId = 'bulk'",
+    }
     assert registry.request("PUT", "/configurations/events", configuration).status in (200, 201)
     mine = lambda event: event["device"] == "bulk"  # noqa: E731
     readers[0].wait_for(4, mine)
@@ -142,7 +191,12 @@ def test_bulk_requests_jobs_and_configurations_create_events(hub, readers):
     events = readers[0].wait_for(5, mine)
     found = bodies(events)
     assert [operation for operation, _ in found] == [
-        "createDeviceIdentity", "updateTwin", "updateTwin", "updateTwin", "deleteDeviceIdentity"]
+        "createDeviceIdentity",
+        "updateTwin",
+        "updateTwin",
+        "updateTwin",
+        "deleteDeviceIdentity",
+    ]
     assert found[0][1]["tags"] == {"site": "east"}
     assert [body.get("tags") for _, body in found[1:3]] == [{"y": 1}, {"j": 1}]
     assert found[3][1]["properties"]["desired"]["c"] == 1

@@ -24,7 +24,10 @@ def python_error(hub, partition, position, group="$Default"):
     """Returns the first error that the Python SDK reports with its default options."""
     errors = []
     with EventHubConsumerClient.from_connection_string(
-        hub.events, consumer_group=group, connection_verify=hub.ca, transport_type=TransportType.Amqp,
+        hub.events,
+        consumer_group=group,
+        connection_verify=hub.ca,
+        transport_type=TransportType.Amqp,
     ) as client:
         options = {"on_event": lambda *_: None, "on_error": lambda _, error: errors.append(str(error))}
         options |= {"partition_id": partition, "starting_position": position}

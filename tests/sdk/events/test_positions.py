@@ -51,8 +51,13 @@ def cases(events):
         ("sequence number", sequence, {"sequenceNumber": sequence}, False, 6),
         ("sequence number, inclusive", sequence, {"sequenceNumber": sequence, "isInclusive": True}, True, 5),
         ("enqueued time", time, {"enqueuedOn": middle["enqueued"]}, False, 6),
-        ("enqueued time before all", time - datetime.timedelta(hours=1), {"enqueuedOn": middle["enqueued"] - 3600000},
-         False, 0),
+        (
+            "enqueued time before all",
+            time - datetime.timedelta(hours=1),
+            {"enqueuedOn": middle["enqueued"] - 3600000},
+            False,
+            0,
+        ),
     ]
 
 

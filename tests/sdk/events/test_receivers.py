@@ -30,8 +30,12 @@ class Watcher:
         request = {"connectionString": hub.events, "partition": partition, "options": options}
         self.output = []
         self.process = subprocess.Popen(
-            [*command("watch.mjs"), json.dumps(request)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE, text=True, env=environment(hub),
+            [*command("watch.mjs"), json.dumps(request)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+            env=environment(hub),
         )
         self.thread = threading.Thread(target=self.listen, daemon=True)
         self.thread.start()
@@ -42,8 +46,10 @@ class Watcher:
 
     def until(self, name):
         """Waits for a line with this key, and returns its value."""
-        return until(lambda: [line for line in self.output if name in line],
-                     lambda: f"'{name}' from the Node receiver; its last lines are {self.output[-5:]}")[0]
+        return until(
+            lambda: [line for line in self.output if name in line],
+            lambda: f"'{name}' from the Node receiver; its last lines are {self.output[-5:]}",
+        )[0]
 
     def close(self):
         self.process.stdin.close()

@@ -51,8 +51,9 @@ def test_a_device_sends_and_receives_like_a_native_one(hub, device, adapter, ser
     events = eventhub.wait_for(hub, device.id, 4)
     assert [eventhub.body(event) for event in events] == [b"one", b"two", b"{}", b"{}"]
     hidden = {"x-opt-sequence-number", "x-opt-offset", "x-opt-enqueued-time", "iothub-enqueuedtime"}
-    through, native = [{key: value for key, value in event["system"].items() if key not in hidden}
-                       for event in events[2:]]
+    through, native = [
+        {key: value for key, value in event["system"].items() if key not in hidden} for event in events[2:]
+    ]
     assert through == native and events[2]["app"] == events[3]["app"] == {"room": "kitchen"}
     # The MQTT connection has replaced the device.
     assert adapter.event(device.id, "detached").reason == proto.Detached.TAKEN_OVER
@@ -89,6 +90,7 @@ def test_a_device_sends_and_receives_like_a_native_one(hub, device, adapter, ser
         answer = proto.MethodResponse(id=method.id, status=201, json=b'{"ok":true}')
         await asyncio.to_thread(adapter.ask, device.id, method_response=answer)
         assert await called == (201, {"ok": True})
+
     asyncio.run(call())
     adapter.ask(device.id, detach=proto.Detach())
     until(lambda: state(hub, device) == "Disconnected", "the device is disconnected")
@@ -104,8 +106,11 @@ async def by_mqtt(device):
 def test_a_device_needs_its_own_credentials(hub, device, adapter):
     other = hub.device(f"{device.id}-other")
     for credentials, expect in [
-        (None, 401003), (proto.Credentials(key=other.primary), 401003), (proto.Credentials(key="?"), 401003),
-        (proto.Credentials(token=other.token()), 401003), (proto.Credentials(token=device.token()), 0),
+        (None, 401003),
+        (proto.Credentials(key=other.primary), 401003),
+        (proto.Credentials(key="?"), 401003),
+        (proto.Credentials(token=other.token()), 401003),
+        (proto.Credentials(token=device.token()), 0),
     ]:
         adapter.ask(device.id, attach=proto.Attach(credentials=credentials), expect=expect)
     adapter.attach(device, expect=409000)
@@ -121,8 +126,11 @@ def test_an_adapter_needs_a_permission_that_no_policy_has_by_default(hub, device
     name, key = (sas.parse(hub.service)[part] for part in ("SharedAccessKeyName", "SharedAccessKey"))
     refused = metric("ironhub.gateway.logins.refused.total")
     for metadata in [
-        [], [("authorization", "x")], [("authorization", sas.token("localhost", key, name))],
-        policy_metadata(hub, name="devices", rights="DeviceConnect"), [("authorization", device.token())],
+        [],
+        [("authorization", "x")],
+        [("authorization", sas.token("localhost", key, name))],
+        policy_metadata(hub, name="devices", rights="DeviceConnect"),
+        [("authorization", device.token())],
         [("ironhub-gateway", device.id), ("authorization", device.token())],
         [("ironhub-gateway", device.id), ("authorization", sas.token("localhost", key, name))],
     ]:
@@ -185,6 +193,7 @@ def test_the_death_of_an_adapter_returns_its_messages_at_once(hub, device, servi
         await mqtt.subscribe(f"devices/{device.id}/messages/devicebound/#")
         assert (await mqtt.message())[1] == b"kept"
         await mqtt.disconnect()
+
     asyncio.run(receive())
 
 

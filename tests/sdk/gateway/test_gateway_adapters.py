@@ -46,7 +46,8 @@ class Netcat:
 
     def __init__(self, device, key=None):
         self.process = subprocess.Popen(
-            ["nc", "127.0.0.1", "7000"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            ["nc", "127.0.0.1", "7000"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
         self.output = Inbox("line")
         threading.Thread(target=self.read, daemon=True).start()
         self.first = self.ask(f"attach {device.id} {key or device.primary}")
@@ -80,7 +81,11 @@ def check(hub, *program):
     """Runs `ironhub gateway check`; returns the results by operation."""
     process = subprocess.run(
         [os.environ["IRONHUB_BIN"], "gateway", "check", "--data-dir", hub.data, "--", *map(str, program)],
-        capture_output=True, text=True, timeout=240, check=False)
+        capture_output=True,
+        text=True,
+        timeout=240,
+        check=False,
+    )
     print(process.stdout, process.stderr)
     return {row[0]: row[1:] for row in (line.split("\t") for line in process.stdout.splitlines())}
 
@@ -126,7 +131,11 @@ def client(device, method, resource, *options, query="", program="coap-client-no
     key = f"key={device.primary.replace('+', '%2B')}&" if key else ""
     process = subprocess.run(
         [program, "-m", method, *options, f"{server}/{device.id}/{resource}?{key}{query}"],
-        capture_output=True, text=True, timeout=LIMIT, check=False)
+        capture_output=True,
+        text=True,
+        timeout=LIMIT,
+        check=False,
+    )
     return process.stdout.strip() + process.stderr.strip()
 
 
@@ -162,7 +171,9 @@ def test_libcoap_is_a_device(hub, device, service, coap):
 def test_libcoap_observes_messages(hub, device, service, coap):
     observer = subprocess.Popen(
         ["coap-client-notls", "-s", "20", "-w", f"{COAP}/{device.id}/message?key={device.primary.replace('+', '%2B')}"],
-        stdout=subprocess.PIPE, text=True)
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     until(lambda: hub.registry.get(device.id).json["connectionState"] == "Connected", "the observation")
     service.send(device.id, "observed")
     for line in observer.stdout:

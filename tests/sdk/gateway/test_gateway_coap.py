@@ -21,7 +21,7 @@ from test_gateway_adapters import COAP, METRICS, client, coap  # noqa: F401 - a 
 from waiting import LIMIT, freeze, until
 
 HUB = GatewayHub
-POST, CHANGED, CONTENT, UNAUTHORIZED, UNAVAILABLE = 2, 0x44, 0x45, 0x81, 0xa3
+POST, CHANGED, CONTENT, UNAUTHORIZED, UNAVAILABLE = 2, 0x44, 0x45, 0x81, 0xA3
 ECHO = 252
 CONFIRMABLE, NON_CONFIRMABLE = 0x44, 0x54  # With a token of four bytes.
 
@@ -55,11 +55,18 @@ def test_coap_responses_to_forged_addresses_are_small(hub, device, coap):  # noq
     assert client(device, "post", "telemetry", "-e", "x") == ""
     key, other = f"key={device.primary}", "unknown-device"
     requests = [
-        coap_request([".well-known", "core"]), coap_request([device.id, "twin"]),
-        coap_request([device.id, "twin"], ["key=wrong"]), coap_request([device.id, "twin"], [key]),
-        coap_request([device.id, "telemetry"], [key], POST, b"x"), coap_request([]),
-        coap_request([device.id, "message"], [key], 4), coap_request([device.id, "reported"], [key], POST, b"{}"),
-        coap_request([device.id, "twin"], ["key=wrong"], POST), b"\x40\x01", b"\xff" * 1000, b"",
+        coap_request([".well-known", "core"]),
+        coap_request([device.id, "twin"]),
+        coap_request([device.id, "twin"], ["key=wrong"]),
+        coap_request([device.id, "twin"], [key]),
+        coap_request([device.id, "telemetry"], [key], POST, b"x"),
+        coap_request([]),
+        coap_request([device.id, "message"], [key], 4),
+        coap_request([device.id, "reported"], [key], POST, b"{}"),
+        coap_request([device.id, "twin"], ["key=wrong"], POST),
+        b"\x40\x01",
+        b"\xff" * 1000,
+        b"",
         coap_request([other, "telemetry"], ["key=wrong"], POST, b"x"),
         coap_request([device.id, "telemetry"], ["key=wrong"], POST, b"x" * 60_000),
     ]
@@ -112,8 +119,10 @@ def test_large_coap_datagrams_are_stored_completely(hub, device, coap):  # noqa:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
         sender.settimeout(LIMIT)
         for size in (6000, 60_000):
-            sender.sendto(coap_request([device.id, "telemetry"], [f"key={device.primary}"], POST, b"x" * size, number=size),
-                          ("127.0.0.1", 5683))
+            sender.sendto(
+                coap_request([device.id, "telemetry"], [f"key={device.primary}"], POST, b"x" * size, number=size),
+                ("127.0.0.1", 5683),
+            )
             assert sender.recv(100)[1] == CHANGED
     events = eventhub.wait_for(hub, device.id, 3)
     assert [len(eventhub.body(event)) for event in events] == [1, 6000, 60_000]
@@ -178,6 +187,7 @@ def test_settling_a_message_does_not_use_a_delivery_of_the_next(hub, device, ser
 
 def test_observers_get_confirmable_notifications(hub, device, service, coap):  # noqa: F811
     """Only a confirmable notification shows that an observer has gone."""
+
     def take(observer, code):
         """Receives a message, and checks that it is confirmable and has the token of this observer."""
         message = observer.recv(2000)
@@ -285,8 +295,10 @@ def test_the_coap_adapter_runs_without_ipv6_addresses(hub, device, tmp_path):
 def test_messages_are_delivered_again_before_their_lock_expires(hub, device, service, tmp_path):
     """With a shorter time than the 55 seconds of the adapter."""
     script = tmp_path / "short.py"
-    script.write_text(f"import asyncio, sys\nsys.path.insert(0, {str(PROGRAMS)!r})\nimport coap\n"
-                      "coap.LOCK_SECONDS = 2\nasyncio.run(coap.main())\n")
+    script.write_text(
+        f"import asyncio, sys\nsys.path.insert(0, {str(PROGRAMS)!r})\nimport coap\n"
+        "coap.LOCK_SECONDS = 2\nasyncio.run(coap.main())\n"
+    )
     adapter = Program(hub, tmp_path / "log", script, "--port", "5700")
     server = f"{COAP}:5700"
     service.send(device.id, "again")
@@ -296,8 +308,16 @@ def test_messages_are_delivered_again_before_their_lock_expires(hub, device, ser
     other.settle(lock, "abandon")
     assert "4.12" in client(device, "delete", "message", server=server)
     observer = subprocess.Popen(
-        ["coap-client-notls", "-s", "7", "-w", f"{server}/{device.id}/message?key={device.primary.replace('+', '%2B')}"],
-        stdout=subprocess.PIPE, text=True)
+        [
+            "coap-client-notls",
+            "-s",
+            "7",
+            "-w",
+            f"{server}/{device.id}/message?key={device.primary.replace('+', '%2B')}",
+        ],
+        stdout=subprocess.PIPE,
+        text=True,
+    )
     abandoned = metric("ironhub.c2d.settled.total")
     seen = [line for line in iter(observer.stdout.readline, "") if line.strip() == "again"]
     abandoned = metric("ironhub.c2d.settled.total") - abandoned

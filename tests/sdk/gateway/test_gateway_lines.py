@@ -8,7 +8,6 @@ import subprocess
 
 import pytest
 
-import eventhub
 from adapters import ADDRESS, PROGRAMS, GatewayHub, metric, policy
 from test_gateway_adapters import Netcat, lines  # noqa: F401 - a fixture
 from waiting import LIMIT, until
@@ -21,7 +20,8 @@ def netcat(*text):
     """Sends lines; returns the responses."""
     text = "".join(f"{line}\n" for line in text)
     process = subprocess.run(
-        ["nc", "-N", "127.0.0.1", "7000"], input=text, capture_output=True, text=True, timeout=LIMIT, check=False)
+        ["nc", "-N", "127.0.0.1", "7000"], input=text, capture_output=True, text=True, timeout=LIMIT, check=False
+    )
     return process.stdout.splitlines()
 
 
@@ -40,14 +40,18 @@ def test_only_the_device_itself_can_replace_its_connection(hub, device, lines): 
 
 def test_a_device_can_log_in_while_others_try_wrong_keys(hub, device, lines):  # noqa: F811
     guesses = "".join(f"attach {device.id} {WRONG}\n" for _ in range(3000))
-    attacker = subprocess.Popen(["nc", "127.0.0.1", "7000"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True)
+    attacker = subprocess.Popen(
+        ["nc", "127.0.0.1", "7000"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True
+    )
     attacker.stdin.write(guesses)
     attacker.stdin.flush()
     for _ in range(10):
         person = Netcat(device)
         assert person.first == "ok"
         person.close()
-        until(lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected", "the device is disconnected")
+        until(
+            lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected", "the device is disconnected"
+        )
     attacker.kill()
     attacker.wait(60)
 
@@ -89,6 +93,7 @@ def test_an_event_that_cannot_be_processed_does_not_end_the_stream(hub, monkeypa
 
     monkeypatch.syspath_prepend(str(PROGRAMS))
     import gateway
+
     adapter = gateway.Hub(ADDRESS, "", hub.ca, fail)
     adapter.dispatch(gateway.proto.Event(device="lamp", detached=gateway.proto.Detached()))
     assert "lamp" in caplog.text and "the connection has ended" in caplog.text
@@ -127,7 +132,9 @@ def test_silent_clients_and_devices_with_broken_links_are_disconnected(hub, devi
         assert link.recv(100) == b"ok\n"
         # No packet reaches the device any more, and none from it arrives.
         subprocess.run(["ip", "address", "del", f"{address}/32", "dev", "lo"], check=True)
-        until(lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected", "the device is disconnected")
+        until(
+            lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected", "the device is disconnected"
+        )
         link.close()
         assert silent.recv(100) == b""
 
@@ -135,6 +142,7 @@ def test_silent_clients_and_devices_with_broken_links_are_disconnected(hub, devi
 async def test_an_adapter_renews_its_token_again_after_a_refusal(hub, monkeypatch):
     monkeypatch.syspath_prepend(str(PROGRAMS))
     import gateway
+
     monkeypatch.setattr(gateway, "TOKEN_SECONDS", 2)
     monkeypatch.setattr(gateway, "RETRY_SECONDS", 0.1, raising=False)
 
@@ -151,5 +159,6 @@ async def test_an_adapter_renews_its_token_again_after_a_refusal(hub, monkeypatc
     before = metric("ironhub.gateway.requests.total", operation="renew")
     running = asyncio.create_task(adapter.run())
     await asyncio.to_thread(
-        until, lambda: metric("ironhub.gateway.requests.total", operation="renew") >= before + 2, "a second attempt")
+        until, lambda: metric("ironhub.gateway.requests.total", operation="renew") >= before + 2, "a second attempt"
+    )
     running.cancel()

@@ -55,10 +55,15 @@ def test_connection_events_are_those_of_native_devices(hub, device, adapter):
     adapter.attach(device, expect=401003)
     events = eventhub.wait_for(hub, device.id, 8)
     assert [(event["app"]["opType"], json.loads(eventhub.body(event))["reason"]) for event in events] == [
-        ("deviceConnected", "connected"), ("deviceDisconnected", "takenOver"),
-        ("deviceConnected", "connected"), ("deviceDisconnected", "closed"),
-        ("deviceConnected", "connected"), ("deviceDisconnected", "disabled"),
-        ("deviceConnected", "connected"), ("deviceDisconnected", "deleted")]
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "takenOver"),
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "closed"),
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "disabled"),
+        ("deviceConnected", "connected"),
+        ("deviceDisconnected", "deleted"),
+    ]
     assert metric("ironhub.takeovers.total") == counted["takeovers"] + 1
     assert metric("ironhub.connects.total", protocol="gateway") >= 4
 
@@ -72,6 +77,7 @@ def test_a_native_session_ends_only_for_an_adapter_with_the_key_of_the_device(hu
         await mqtt.send_acked(device.topic, b"still connected")
         await asyncio.to_thread(adapter.attach, device)
         await mqtt.until_closed()
+
     asyncio.run(native())
     adapter.send(device.id, b"x")
 
@@ -92,8 +98,10 @@ def test_a_device_that_does_not_take_its_events_is_detached(hub, device):
     """Like a native device with a full queue. The hub does not wait until it disconnects the adapter."""
     adapter = Stream(hub, reads=False)
     credentials = proto.Credentials(key=device.primary)
-    adapter.post(adapter.request(device.id, attach=proto.Attach(credentials=credentials)),
-                 adapter.request(device.id, subscribe=proto.Subscribe(desired=True)))
+    adapter.post(
+        adapter.request(device.id, attach=proto.Attach(credentials=credentials)),
+        adapter.request(device.id, subscribe=proto.Subscribe(desired=True)),
+    )
     until(lambda: is_connected(hub, device), "the device is connected")
     closed, ended = metric("ironhub.gateway.closed.total"), threading.Event()
 
@@ -157,9 +165,15 @@ async def test_half_a_batch_has_no_effect(hub, device):
     context = ssl.create_default_context(cafile=hub.ca)
     context.set_alpn_protocols(["h2"])
     _, writer = await asyncio.open_connection("localhost", 7443, ssl=context)
-    headers = [(":method", "POST"), (":scheme", "https"), (":authority", "localhost"), ("te", "trailers"),
-               (":path", "/ironhub.gateway.v1.Gateway/Connect"), ("content-type", "application/grpc"),
-               *policy_metadata(hub)]
+    headers = [
+        (":method", "POST"),
+        (":scheme", "https"),
+        (":authority", "localhost"),
+        ("te", "trailers"),
+        (":path", "/ironhub.gateway.v1.Gateway/Connect"),
+        ("content-type", "application/grpc"),
+        *policy_metadata(hub),
+    ]
     headers = sorted(headers, key=lambda header: header[0][0] != ":")
     block = b"".join(b"\0" + literal(name) + literal(value) for name, value in headers)
 
@@ -188,8 +202,10 @@ async def test_half_a_batch_has_no_effect(hub, device):
 
 def test_requests_before_a_detach_get_their_results(device, adapter):
     adapter.attach(device)
-    requests = [adapter.request(device.id, telemetry=proto.Telemetry(messages=[proto.TelemetryMessage(body=b"last")])),
-                adapter.request(device.id, update_reported=proto.UpdateReported(json=b'{"last":true}')),
-                adapter.request(device.id, detach=proto.Detach())]
+    requests = [
+        adapter.request(device.id, telemetry=proto.Telemetry(messages=[proto.TelemetryMessage(body=b"last")])),
+        adapter.request(device.id, update_reported=proto.UpdateReported(json=b'{"last":true}')),
+        adapter.request(device.id, detach=proto.Detach()),
+    ]
     adapter.post(*requests)
     assert [adapter.response(request).error.code for request in requests] == [0, 0, 0]

@@ -141,13 +141,20 @@ class Program:
         self.log = Path(log)
         before = metric("ironhub.gateway.opened.total")
         environment = {
-            **os.environ, "PYTHONPATH": str(ROOT / "proto"), "IRONHUB_CA_FILE": hub.ca, "PYTHONUNBUFFERED": "1",
-            "IRONHUB_GATEWAY": account or policy(hub)}
+            **os.environ,
+            "PYTHONPATH": str(ROOT / "proto"),
+            "IRONHUB_CA_FILE": hub.ca,
+            "PYTHONUNBUFFERED": "1",
+            "IRONHUB_GATEWAY": account or policy(hub),
+        }
         with open(self.log, "ab") as out:
             self.process = subprocess.Popen(
-                [PYTHON, PROGRAMS / script, ADDRESS, *arguments], env=environment, stdout=out, stderr=out)
-        until(lambda: metric("ironhub.gateway.opened.total") > before or self.process.poll() is not None,
-              lambda: f"the adapter connects:\n{self.log.read_text()}")
+                [PYTHON, PROGRAMS / script, ADDRESS, *arguments], env=environment, stdout=out, stderr=out
+            )
+        until(
+            lambda: metric("ironhub.gateway.opened.total") > before or self.process.poll() is not None,
+            lambda: f"the adapter connects:\n{self.log.read_text()}",
+        )
         assert self.process.poll() is None, self.log.read_text()
 
     def kill(self):

@@ -46,7 +46,11 @@ class Agent:
     def __init__(self, hub):
         self.log = open(hub.data.parent / "agent.log", "ab")
         self.process = subprocess.Popen(
-            command("agent.mjs"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log, text=True,
+            command("agent.mjs"),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=self.log,
+            text=True,
             env=environment(hub),
         )
         self.numbers = itertools.count(1)

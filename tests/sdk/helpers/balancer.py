@@ -50,7 +50,8 @@ class Balancer:
         if self.process is None:
             with open(self.log, "ab") as log:
                 self.process = subprocess.Popen(
-                    ["haproxy", "-db", "-f", self.file], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                    ["haproxy", "-db", "-f", self.file], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                )
             until(self.listens, lambda: f"haproxy listens:\n{self.log.read_text()}")
 
     def listens(self):
@@ -74,7 +75,11 @@ class Balancer:
 
     def count_connections(self, number):
         """Returns the number of clients that a node got since the start."""
-        return sum(int(row["stot"]) for row in self.servers() if row["svname"] == f"node{number}" and row["pxname"] != f"port{ADMIN}")
+        return sum(
+            int(row["stot"])
+            for row in self.servers()
+            if row["svname"] == f"node{number}" and row["pxname"] != f"port{ADMIN}"
+        )
 
     def close_connections(self):
         self.run(*(f"shutdown sessions server {row['pxname']}/{row['svname']}" for row in self.servers()))

@@ -27,8 +27,14 @@ class NodeClients(HubFiles):
     def run(self, *arguments):
         """Runs a command of `ironhub` against this node; returns the ended process."""
         env = {**os.environ, **self.settings, "IRONHUB_CA_FILE": self.ca, "IRONHUB_ADMIN": f"{self.hostname}:9600"}
-        return subprocess.run([os.environ["IRONHUB_BIN"], *map(str, arguments)], capture_output=True, text=True,
-                              timeout=LIMIT, env=env, check=False)
+        return subprocess.run(
+            [os.environ["IRONHUB_BIN"], *map(str, arguments)],
+            capture_output=True,
+            text=True,
+            timeout=LIMIT,
+            env=env,
+            check=False,
+        )
 
     def until_succeeds(self, *arguments):
         """Repeats a command that the hub refuses until all nodes have caught up."""
@@ -61,7 +67,9 @@ class ChosenNodesHub(ThreeNodeHub):
     def until_led(self, partition, numbers):
         """Waits until these nodes know that one of them leads a partition."""
         nodes = [self.nodes[number - 1] for number in numbers]
-        until(lambda: leader(nodes, partition), lambda: f"a leader of partition {partition} in {numbers}:\n{self.tail()}")
+        until(
+            lambda: leader(nodes, partition), lambda: f"a leader of partition {partition} in {numbers}:\n{self.tail()}"
+        )
 
     def transfer(self, partition, number):
         if leader(self.nodes, partition) is not self.nodes[number - 1]:

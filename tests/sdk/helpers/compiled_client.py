@@ -21,8 +21,14 @@ def directory(language):
 def ask(hub, language, command, request, limit=240, **variables):
     """Runs `clients COMMAND` and returns its response. Raises ClientError if the SDK returned an error."""
     process = subprocess.run(
-        [f"{directory(language)}/clients", command], input=json.dumps(request), capture_output=True, text=True,
-        timeout=limit, env={**os.environ, "SSL_CERT_FILE": hub.ca, **variables}, check=False)
+        [f"{directory(language)}/clients", command],
+        input=json.dumps(request),
+        capture_output=True,
+        text=True,
+        timeout=limit,
+        env={**os.environ, "SSL_CERT_FILE": hub.ca, **variables},
+        check=False,
+    )
     assert process.returncode == 0, f"{language} {command} ended with {process.returncode}:\n{process.stderr[-4000:]}"
     answer = json.loads(process.stdout)
     if isinstance(answer, dict) and "error" in answer:

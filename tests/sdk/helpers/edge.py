@@ -62,7 +62,8 @@ def sas_keys(keys):
 def ask(hub, method, target, body=None, token=None, condition=None):
     """(status, JSON or None) of a request on a connection of its own, which is how `$edgeHub` asks."""
     connection = http.client.HTTPSConnection(
-        "localhost", 443, timeout=60, context=ssl.create_default_context(cafile=hub.ca))
+        "localhost", 443, timeout=60, context=ssl.create_default_context(cafile=hub.ca)
+    )
     headers = {"Content-Type": "application/json; charset=utf-8"} if body is not None else {}
     headers |= {"Authorization": token} if token else {}
     headers |= {"If-Match": condition} if condition else {}
@@ -160,8 +161,10 @@ class Behind:
         # ServiceIdentityTree.cs `MakeAuthChainFromParent`
         self.chain = chain or (gateway.id if identity == gateway.id else f"{identity};{gateway.id}")
         # MqttTransportHandler.cs `OpenAsync`
-        self.user = (f"localhost/{identity}/?api-version=2020-09-30&DeviceClientType={quoted('.NET/1.43.2-edgeLts (x)')}"
-                     f"&auth-chain={quoted(self.chain)}")
+        self.user = (
+            f"localhost/{identity}/?api-version=2020-09-30&DeviceClientType={quoted('.NET/1.43.2-edgeLts (x)')}"
+            f"&auth-chain={quoted(self.chain)}"
+        )
         self.address = f"amqps://localhost:5671{sdk_path(identity)}"
         device, _, module = identity.partition("/")
         self.topic = f"devices/{device}" + (f"/modules/{module}" if module else "") + "/messages/events/"
@@ -172,5 +175,8 @@ class Behind:
     @property
     def properties(self):
         """Of each of its AMQP links."""
-        return {"com.microsoft:auth-chain": self.chain, "com.microsoft:client-version": ".NET/1.43.2-edgeLts (x)",
-                "com.microsoft:api-version": "2020-09-30"}
+        return {
+            "com.microsoft:auth-chain": self.chain,
+            "com.microsoft:client-version": ".NET/1.43.2-edgeLts (x)",
+            "com.microsoft:api-version": "2020-09-30",
+        }

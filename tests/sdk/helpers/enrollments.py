@@ -51,8 +51,15 @@ def by_certificate(member, certificate):
 
 def ironhub(hub, *arguments, status=0, text=None):
     """Runs a command of the program, and returns the ended process."""
-    result = subprocess.run([os.environ["IRONHUB_BIN"], *map(str, arguments)], capture_output=True, text=True, input=text,
-                            timeout=LIMIT, check=False, env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)})
+    result = subprocess.run(
+        [os.environ["IRONHUB_BIN"], *map(str, arguments)],
+        capture_output=True,
+        text=True,
+        input=text,
+        timeout=LIMIT,
+        check=False,
+        env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)},
+    )
     assert result.returncode == status, result
     return result
 
@@ -132,7 +139,9 @@ class Applicant:
         connection = http.client.HTTPSConnection(self.hub.hostname, 443, timeout=LIMIT, context=self.context)
         try:
             path = f"/{urllib.parse.quote(self.resource)}{suffix}?api-version=2021-06-01"
-            connection.request(method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers)
+            connection.request(
+                method, path, body if body is None or isinstance(body, str) else json.dumps(body), headers
+            )
             return Response(connection.getresponse())
         finally:
             connection.close()
@@ -178,7 +187,9 @@ class Requester(Mqtt):
     async def open_with(cls, host, context):
         client = cls(*await asyncio.wait_for(asyncio.open_connection(host, 8883, ssl=context), LIMIT))
         client.responses = asyncio.Queue()
-        client.on_publish = lambda topic, payload, *_: client.responses.put_nowait((topic, json.loads(payload), list(client.acked)))
+        client.on_publish = lambda topic, payload, *_: client.responses.put_nowait(
+            (topic, json.loads(payload), list(client.acked))
+        )
         client.task.add_done_callback(lambda _: client.responses.put_nowait(None))
         return client
 
@@ -199,7 +210,9 @@ class Requester(Mqtt):
 
     async def poll(self, accepted, query="$rid=2"):
         """`accepted` is the response to the registration."""
-        return await self.ask(f"$dps/registrations/GET/iotdps-get-operationstatus/?{query}&operationId={accepted['operationId']}", {})
+        return await self.ask(
+            f"$dps/registrations/GET/iotdps-get-operationstatus/?{query}&operationId={accepted['operationId']}", {}
+        )
 
 
 @contextlib.asynccontextmanager
@@ -234,8 +247,10 @@ class IssuedCertificate:
     def store(self, chain):
         self.chain = [x509.load_der_x509_certificate(base64.b64decode(one)) for one in chain]
         encoding = serialization.Encoding.PEM
-        texts = (b"".join(one.public_bytes(encoding) for one in self.chain),
-                 self.key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()))
+        texts = (
+            b"".join(one.public_bytes(encoding) for one in self.chain),
+            self.key.private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()),
+        )
         for file, text in zip(self.files, texts, strict=True):
             with open(file, "wb") as out:
                 out.write(text)

@@ -5,7 +5,6 @@ import base64
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from azure.eventhub import EventHubConsumerClient, TransportType
@@ -20,7 +19,10 @@ def client(hub, group="$Default", connection_string=None, **options):
     options.setdefault("retry_total", 0)
     options.setdefault("transport_type", TransportType.Amqp)
     return EventHubConsumerClient.from_connection_string(
-        connection_string or hub.events, consumer_group=group, connection_verify=hub.ca, **options,
+        connection_string or hub.events,
+        consumer_group=group,
+        connection_verify=hub.ca,
+        **options,
     )
 
 
@@ -70,8 +72,11 @@ class Receiver:
     def run(self):
         try:
             self.client.receive(
-                on_event=self.on_event, on_error=self.on_error, partition_id=self.partition,
-                max_wait_time=1, **self.options,
+                on_event=self.on_event,
+                on_error=self.on_error,
+                partition_id=self.partition,
+                max_wait_time=1,
+                **self.options,
             )
         except Exception as error:  # noqa: BLE001 - tests check the exception
             self.errors.append(error)
@@ -92,8 +97,10 @@ class Receiver:
 
     def wait_for(self, count):
         """Waits for at least `count` events; returns all events."""
-        until(lambda: self.errors or len(self.events) >= count,
-              lambda: f"{count} events of partition {self.partition}; there are {len(self.events)}")
+        until(
+            lambda: self.errors or len(self.events) >= count,
+            lambda: f"{count} events of partition {self.partition}; there are {len(self.events)}",
+        )
         assert not self.errors, self.errors
         return self.events
 
@@ -162,8 +169,10 @@ def read_all(hub, positions=None):
     try:
         for partition, receiver in waiting.items():
             end = ends[partition]
-            until(lambda r=receiver, e=end: r.errors or (r.events and r.events[-1]["sequence"] >= e),
-                  lambda r=receiver, e=end: f"event {e} of partition {r.partition}; {len(r.events)} came")
+            until(
+                lambda r=receiver, e=end: r.errors or (r.events and r.events[-1]["sequence"] >= e),
+                lambda r=receiver, e=end: f"event {e} of partition {r.partition}; {len(r.events)} came",
+            )
             assert not receiver.errors, receiver.errors
             found[partition] = [event for event in receiver.events if event["sequence"] <= end]
     finally:

@@ -86,7 +86,10 @@ class Device:
 
     def until_logged(self, cause, protocol):
         """Waits for an entry of the device log. The hub writes some only after its response."""
-        until(lambda: (cause, protocol) in self.logged_causes(), lambda: f"{cause} over {protocol} in {self.logged_causes()}")
+        until(
+            lambda: (cause, protocol) in self.logged_causes(),
+            lambda: f"{cause} over {protocol} in {self.logged_causes()}",
+        )
 
     @property
     def connection_string(self):

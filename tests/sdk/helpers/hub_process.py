@@ -42,9 +42,20 @@ class HubProcess:
         assert self.admin("/health/live")[0] == 0, "the ports are in use by another hub"
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
-                [*self.prefix, os.environ["IRONHUB_BIN"], "serve", "--data-dir", self.data, "--hostname", self.hostname,
-                 *self.flags],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=subprocess.STDOUT, cwd=self.data.parent,
+                [
+                    *self.prefix,
+                    os.environ["IRONHUB_BIN"],
+                    "serve",
+                    "--data-dir",
+                    self.data,
+                    "--hostname",
+                    self.hostname,
+                    *self.flags,
+                ],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=subprocess.STDOUT,
+                cwd=self.data.parent,
                 env={**os.environ, "RUST_BACKTRACE": "1", "IRONHUB_OUTBOUND_ALLOW": "127.0.0.0/8", **self.env},
             )
         if wait:

@@ -65,9 +65,24 @@ class Java:
             self.process = subprocess.Popen(
                 # A small heap, because the hub and the tests need memory too. With the policy "batch", a thread that wakes up
                 # does not interrupt the one that woke it, so the SDK loses fewer twin responses (test_java.py).
-                ["chrt", "--batch", "0", "java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp",
-                 f"{root}/classes:{root}/jars/*", "Driver", hub.ca],
-                stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=errors, text=True, encoding="utf-8",
+                [
+                    "chrt",
+                    "--batch",
+                    "0",
+                    "java",
+                    "-Xmx256m",
+                    "-XX:+UseSerialGC",
+                    "-XX:TieredStopAtLevel=1",
+                    "-cp",
+                    f"{root}/classes:{root}/jars/*",
+                    "Driver",
+                    hub.ca,
+                ],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                text=True,
+                encoding="utf-8",
             )
         self.numbers = itertools.count(1)
         self.answers = {}
@@ -117,21 +132,31 @@ class Java:
 
     def calls(self, name, count=1, method=None):
         """Waits for `count` calls of a callback; returns their arguments."""
+
         def found():
-            return [event["args"] for event in list(self.events)
-                    if event["event"] == "callback" and event["name"] == name and method in (None, event["method"])]
+            return [
+                event["args"]
+                for event in list(self.events)
+                if event["event"] == "callback" and event["name"] == name and method in (None, event["method"])
+            ]
 
         until(lambda: len(found()) >= count, lambda: f"{count} calls of {name}; there were {len(found())}")
         return [from_java(self, arguments) for arguments in found()]
 
     def event(self, kind, count=1, **fields):
         """Waits for `count` events of this kind with these fields; returns the last of them."""
-        def found():
-            return [event for event in list(self.events)
-                    if event["event"] == kind and all(event[name] == value for name, value in fields.items())]
 
-        until(lambda: len(found()) >= count,
-              lambda: f"{count} events {kind} {fields}; there are {[e for e in self.events if e['event'] == kind]}")
+        def found():
+            return [
+                event
+                for event in list(self.events)
+                if event["event"] == kind and all(event[name] == value for name, value in fields.items())
+            ]
+
+        until(
+            lambda: len(found()) >= count,
+            lambda: f"{count} events {kind} {fields}; there are {[e for e in self.events if e['event'] == kind]}",
+        )
         return found()[count - 1]
 
     def close(self):

@@ -20,15 +20,27 @@ SYSTEM = {
 }
 # Names in @azure/event-hubs: the same names in the protocol.
 NODE_NAMES = {
-    "messageId": "message-id", "correlationId": "correlation-id", "userId": "user-id", "contentType": "content-type",
-    "contentEncoding": "content-encoding", "absoluteExpiryTime": "absolute-expiry-time", "to": "to",
+    "messageId": "message-id",
+    "correlationId": "correlation-id",
+    "userId": "user-id",
+    "contentType": "content-type",
+    "contentEncoding": "content-encoding",
+    "absoluteExpiryTime": "absolute-expiry-time",
+    "to": "to",
     "creationTime": "creation-time",
 }
 # Set by the hub. Tests check them separately.
 HUB_PROPERTIES = {
-    "x-opt-sequence-number", "x-opt-offset", "x-opt-enqueued-time", "x-opt-partition-key", "to",
-    "iothub-connection-device-id", "iothub-connection-auth-generation-id", "iothub-connection-auth-method",
-    "iothub-enqueuedtime", "iothub-message-source",
+    "x-opt-sequence-number",
+    "x-opt-offset",
+    "x-opt-enqueued-time",
+    "x-opt-partition-key",
+    "to",
+    "iothub-connection-device-id",
+    "iothub-connection-auth-generation-id",
+    "iothub-connection-auth-method",
+    "iothub-enqueuedtime",
+    "iothub-message-source",
 }
 
 
@@ -39,8 +51,12 @@ def variant(device_id, number):
     kind = number % 5
     if kind == 0:
         message |= {
-            "messageId": f"id/{number} x", "correlationId": "c&1=2", "userId": "u$1",
-            "contentType": "application/json", "contentEncoding": "utf-8", "expiryTimeUtc": EXPIRY.isoformat(),
+            "messageId": f"id/{number} x",
+            "correlationId": "c&1=2",
+            "userId": "u$1",
+            "contentType": "application/json",
+            "contentEncoding": "utf-8",
+            "expiryTimeUtc": EXPIRY.isoformat(),
             "app": [["k 1", "v=1+2"], ["empty", ""], ["ümläut", "grün €"]],
             "body": f'{{"device": "{device_id}", "n": {number}, "text": "ä"}}'.encode(),
         }

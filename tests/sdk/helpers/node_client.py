@@ -19,8 +19,13 @@ def command(script):
 def node(hub, script, request, limit=240):
     """Returns the output of a script. If it fails, the error contains its standard error."""
     result = subprocess.run(
-        command(script), input=json.dumps(request), capture_output=True, text=True, timeout=limit,
-        env=environment(hub), check=False,
+        command(script),
+        input=json.dumps(request),
+        capture_output=True,
+        text=True,
+        timeout=limit,
+        env=environment(hub),
+        check=False,
     )
     assert result.returncode == 0, f"{script} ended with {result.returncode}:\n{result.stderr[-4000:]}"
     return json.loads(result.stdout)

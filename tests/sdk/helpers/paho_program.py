@@ -15,8 +15,14 @@ from python_program import method_answer
 from waiting import LIMIT
 
 SYSTEM = {
-    "$.mid": "messageId", "$.cid": "correlationId", "$.uid": "userId", "$.ct": "contentType",
-    "$.ce": "contentEncoding", "$.exp": "expiryTimeUtc", "$.to": "to", "iothub-ack": "ack",
+    "$.mid": "messageId",
+    "$.cid": "correlationId",
+    "$.uid": "userId",
+    "$.ct": "contentType",
+    "$.ce": "contentEncoding",
+    "$.exp": "expiryTimeUtc",
+    "$.to": "to",
+    "iothub-ack": "ack",
 }
 
 
@@ -50,8 +56,12 @@ class PahoProgram:
         self.code = self.session_present = None
         websocket = kind.sdk_transport.endswith("-ws")
         self.client = paho.Client(
-            identity.id, clean_session=clean, protocol=paho.MQTTv311, transport="websockets" if websocket else "tcp",
-            reconnect_on_failure=False)
+            identity.id,
+            clean_session=clean,
+            protocol=paho.MQTTv311,
+            transport="websockets" if websocket else "tcp",
+            reconnect_on_failure=False,
+        )
         if websocket:
             self.client.ws_set_options(path="/$iothub/websocket")
         if not acknowledge:

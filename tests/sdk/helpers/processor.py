@@ -17,7 +17,11 @@ class Processor:
     def __init__(self, hub, container, group):
         store = BlobCheckpointStore.from_connection_string(hub.storage, container, connection_verify=hub.ca)
         self.client = eventhub.client(
-            hub, group=group, checkpoint_store=store, load_balancing_interval=1, partition_ownership_expiration_interval=6,
+            hub,
+            group=group,
+            checkpoint_store=store,
+            load_balancing_interval=1,
+            partition_ownership_expiration_interval=6,
         )
         self.bodies = []
         self.first_numbers = {}
@@ -60,5 +64,7 @@ def state(hub, container, group=GROUP):
 def caught_up(hub, container, group=GROUP):
     """Waits until every partition's checkpoint is its last event."""
     last = {partition: number for partition, number in eventhub.last_numbers(hub).items() if number >= 0}
-    until(lambda: state(hub, container, group)[1] == last,
-          lambda: f"checkpoints at {last}; they are {state(hub, container, group)[1]}")
+    until(
+        lambda: state(hub, container, group)[1] == last,
+        lambda: f"checkpoints at {last}; they are {state(hub, container, group)[1]}",
+    )

@@ -30,8 +30,14 @@ class NodeProgram:
         self.messages = self
         self.desired = FieldInbox(agent.inbox(self.name, "desired"), "patch")
         agent.ask(
-            "open", client=self.name, kind="module" if identity.module else "device", transport=kind.sdk_transport,
-            connectionString=connection_string or identity.connection_string, options=options, retry=retry)
+            "open",
+            client=self.name,
+            kind="module" if identity.module else "device",
+            transport=kind.sdk_transport,
+            connectionString=connection_string or identity.connection_string,
+            options=options,
+            retry=retry,
+        )
 
     def ask(self, op, **request):
         return self.agent.ask(op, client=self.name, **request)

@@ -7,15 +7,21 @@ from agent import Inbox
 from messages import EXPIRY
 
 ATTRIBUTES = {
-    "messageId": "message_id", "correlationId": "correlation_id", "userId": "user_id", "contentType": "content_type",
-    "contentEncoding": "content_encoding", "expiryTimeUtc": "expiry_time_utc", "ack": "ack",
+    "messageId": "message_id",
+    "correlationId": "correlation_id",
+    "userId": "user_id",
+    "contentType": "content_type",
+    "contentEncoding": "content_encoding",
+    "expiryTimeUtc": "expiry_time_utc",
+    "ack": "ack",
 }
 
 
 def python_message(message):
     """Converts a message of messages.py to the SDK's class."""
     made = Message(
-        message["body"], message.get("messageId"), message.get("contentEncoding"), message.get("contentType"))
+        message["body"], message.get("messageId"), message.get("contentEncoding"), message.get("contentType")
+    )
     made.correlation_id = message.get("correlationId")
     made.user_id = message.get("userId")
     if "expiryTimeUtc" in message:
@@ -45,14 +51,17 @@ class PythonProgram:
         self.unanswered = []
         with open(self.hub.ca, encoding="ascii") as file:
             options = {
-                "server_verification_cert": file.read(), "websockets": kind.sdk_transport.endswith("-ws"),
-                "connection_retry": False, **options,
+                "server_verification_cert": file.read(),
+                "websockets": kind.sdk_transport.endswith("-ws"),
+                "connection_retry": False,
+                **options,
             }
         Client = IoTHubModuleClient if identity.module else IoTHubDeviceClient
         if certificate:
             names = {"module_id": identity.module} if identity.module else {}
             self.client = Client.create_from_x509_certificate(
-                X509(*certificate), "localhost", identity.id, **names, **options)
+                X509(*certificate), "localhost", identity.id, **names, **options
+            )
         else:
             self.client = Client.create_from_connection_string(identity.connection_string, **options)
         try:

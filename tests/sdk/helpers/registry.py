@@ -109,7 +109,9 @@ class Registry:
     def invoke(self, identity, name, payload=None, response=30, connect=0):
         """Calls a direct method; returns the response, also if it is an error."""
         body = {
-            "methodName": name, "payload": payload, "responseTimeoutInSeconds": response,
+            "methodName": name,
+            "payload": payload,
+            "responseTimeoutInSeconds": response,
             "connectTimeoutInSeconds": connect,
         }
         return self.request("POST", twin_path(identity) + "/methods", body)

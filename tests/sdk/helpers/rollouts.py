@@ -21,7 +21,9 @@ def roll_out(hub, name, content):
 
 def until_applied(hub, name, number):
     query = {"query": f"SELECT deviceId FROM devices WHERE configurations.[[{name}]].status = 'Applied'"}
-    until(lambda: len(hub.registry.request("POST", "/devices/query", query).json) == number, f"{name} on {number} devices")
+    until(
+        lambda: len(hub.registry.request("POST", "/devices/query", query).json) == number, f"{name} on {number} devices"
+    )
 
 
 def count_desired(hub, identities, name):

@@ -16,8 +16,13 @@ def put(hub, document):
 
 
 def route(name, source, *endpoints, condition="true", enabled=True):
-    return {"name": name, "source": source, "condition": condition, "endpointNames": list(endpoints),
-            "isEnabled": enabled}
+    return {
+        "name": name,
+        "source": source,
+        "condition": condition,
+        "endpointNames": list(endpoints),
+        "isEnabled": enabled,
+    }
 
 
 def event_log(name):
@@ -33,9 +38,7 @@ class Reader:
 
     def __init__(self, hub, entity, start="-1"):
         options = {"connection_string": connection_string(hub, entity)}
-        self.receivers = [
-            Receiver(hub, str(number), options, starting_position=start) for number in range(4)
-        ]
+        self.receivers = [Receiver(hub, str(number), options, starting_position=start) for number in range(4)]
 
     def events(self, wanted=lambda event: True):
         for receiver in self.receivers:
@@ -44,8 +47,9 @@ class Reader:
         return [event for event in found if wanted(event)]
 
     def wait_for(self, count, wanted=lambda event: True):
-        until(lambda: len(self.events(wanted)) >= count,
-              lambda: f"{count} events; there are {len(self.events(wanted))}")
+        until(
+            lambda: len(self.events(wanted)) >= count, lambda: f"{count} events; there are {len(self.events(wanted))}"
+        )
         return self.events(wanted)
 
     def close(self):

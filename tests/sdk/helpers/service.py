@@ -46,7 +46,8 @@ class Service:
     def invoke(self, identity, name, payload=None, response=30, connect=30):
         """Calls a direct method of a device or module; returns (status, payload)."""
         call = CloudToDeviceMethod(
-            method_name=name, payload=payload, response_timeout_in_seconds=response, connect_timeout_in_seconds=connect)
+            method_name=name, payload=payload, response_timeout_in_seconds=response, connect_timeout_in_seconds=connect
+        )
         if identity.module:
             answer = self.manager.invoke_device_module_method(identity.id, identity.module, call)
         else:

@@ -13,10 +13,21 @@ import pytest
 
 # These files run longest. They start first, so that all processes end at about the same time.
 LONGEST = [
-    "test_fault_injection.py", "test_java.py", "test_backup.py", "test_console_devices.py", "test_console_hub.py",
-    "test_raw_telemetry.py", "test_checkpoints.py", "test_kill_jobs.py",
-    "test_last_words.py", "test_raw_connection.py", "test_cli_simulate_restart.py", "test_raw_commands.py",
-    "test_routing_elsewhere.py", "test_raw_service.py"]
+    "test_fault_injection.py",
+    "test_java.py",
+    "test_backup.py",
+    "test_console_devices.py",
+    "test_console_hub.py",
+    "test_raw_telemetry.py",
+    "test_checkpoints.py",
+    "test_kill_jobs.py",
+    "test_last_words.py",
+    "test_raw_connection.py",
+    "test_cli_simulate_restart.py",
+    "test_raw_commands.py",
+    "test_routing_elsewhere.py",
+    "test_raw_service.py",
+]
 
 
 @pytest.hookimpl(tryfirst=True)

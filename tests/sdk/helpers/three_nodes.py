@@ -9,8 +9,7 @@ from balancer import Balancer
 from hub_process import HubProcess
 from waiting import until
 
-LISTENERS = {"mqtt": 1883, "mqtts": 8883, "amqps": 5671, "https": 443, "gateway": 7443, "admin": 9600,
-             "cluster": 7400}
+LISTENERS = {"mqtt": 1883, "mqtts": 8883, "amqps": 5671, "https": 443, "gateway": 7443, "admin": 9600, "cluster": 7400}
 NODES = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
 
 
@@ -23,8 +22,20 @@ class Node(HubProcess):
         listeners = [f"--{name}-listen={self.address}:{port}" for name, port in LISTENERS.items()]
         members = ",".join(f"{address}:{LISTENERS['cluster']}" for address in addresses.values())
         super().__init__(
-            data, log, *listeners, "--node-id", str(number), "--advertise", self.address, "--join", members,
-            "--join-token-file", str(token), *flags, env=env)
+            data,
+            log,
+            *listeners,
+            "--node-id",
+            str(number),
+            "--advertise",
+            self.address,
+            "--join",
+            members,
+            "--join-token-file",
+            str(token),
+            *flags,
+            env=env,
+        )
 
     def status(self):
         """Returns the node's view of the cluster, or None without a response."""
@@ -35,8 +46,13 @@ class Node(HubProcess):
 def leader(nodes, partition=0):
     """Returns the node that leads a partition. If the nodes disagree, the highest term counts."""
     statuses = [node.status() for node in nodes if node.alive()]
-    views = [(one["term"], one["leader"]) for status in statuses if status for one in status["partitions"]
-             if one["id"] == partition and one["leader"] is not None]
+    views = [
+        (one["term"], one["leader"])
+        for status in statuses
+        if status
+        for one in status["partitions"]
+        if one["id"] == partition and one["leader"] is not None
+    ]
     return next((node for node in nodes if views and node.number == max(views)[1] and node.alive()), None)
 
 
@@ -98,8 +114,11 @@ class ThreeNodes:
 
     def is_replicated(self):
         status = self.leading().status()
-        return (status and all(node["state"] != "down" for node in status["nodes"])
-                and all(len(one["replicas"]) == 3 and not one["changing"] for one in status["partitions"]))
+        return (
+            status
+            and all(node["state"] != "down" for node in status["nodes"])
+            and all(len(one["replicas"]) == 3 and not one["changing"] for one in status["partitions"])
+        )
 
     def until_spread(self):
         until(self.is_spread, lambda: f"spread leaders: {self.leading().status()}")
@@ -130,7 +149,10 @@ class ThreeNodes:
         return (self.ended or self.leading()).process
 
     def leading(self):
-        return until(lambda: leader(self.nodes, self.partition), lambda: f"a leader of partition {self.partition}; the logs:\n{self.tail()}")
+        return until(
+            lambda: leader(self.nodes, self.partition),
+            lambda: f"a leader of partition {self.partition}; the logs:\n{self.tail()}",
+        )
 
     def kill(self):
         self.ended = self.leading()

@@ -64,7 +64,10 @@ class Replay:
         self.facts = TOOLS[tool]
         self.context = ssl.create_default_context(cafile=hub.ca)
         parts = sas.parse(hub.service)
-        self.known = {"d": device_id, "token": sas.token("localhost", parts["SharedAccessKey"], parts["SharedAccessKeyName"])}
+        self.known = {
+            "d": device_id,
+            "token": sas.token("localhost", parts["SharedAccessKey"], parts["SharedAccessKeyName"]),
+        }
 
     def run(self, scenario):
         for request in self.facts["scenarios"][scenario]:
@@ -72,7 +75,9 @@ class Replay:
                 if request.get(kind):
                     self.hub.registry.create(self.known["d"], capabilities={"iotEdge": kind == "edge"})
             if "enqueue" in request:
-                sent = self.hub.registry.request("POST", f"/devices/{self.known['d']}/messages/deviceBound", request["enqueue"])
+                sent = self.hub.registry.request(
+                    "POST", f"/devices/{self.known['d']}/messages/deviceBound", request["enqueue"]
+                )
                 assert sent.status == 204, sent
             wanted = fill(request.get("wait_for", {}), self.known)
             last = []

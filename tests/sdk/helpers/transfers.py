@@ -25,8 +25,15 @@ def container(hub):
 def cli(hub, *arguments, text=None, expect=0):
     """Runs a command of `ironhub` and checks its exit code."""
     result = subprocess.run(
-        [os.environ["IRONHUB_BIN"], *arguments], input=text, capture_output=True, text=True, check=False,
-        timeout=240, cwd=hub.data.parent, env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)})
+        [os.environ["IRONHUB_BIN"], *arguments],
+        input=text,
+        capture_output=True,
+        text=True,
+        check=False,
+        timeout=240,
+        cwd=hub.data.parent,
+        env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)},
+    )
     assert result.returncode == expect, (arguments, result.returncode, result.stdout[-2000:], result.stderr[-2000:])
     return result
 
@@ -45,6 +52,7 @@ def job(hub, job_id):
 
 def wait_for_job(hub, job_id, limit=120):
     """Waits until a job has ended, and returns it."""
+
     def ended_job():
         current = job(hub, job_id)
         return current if current["status"] in ENDED else None
@@ -71,11 +79,14 @@ def read_lines(client, blob):
 
 def by_identity(lines):
     """Returns exported lines by identity, without ETags, versions and times, which differ between hubs."""
+
     def plain(line):
         line = {name: value for name, value in line.items() if name not in ("eTag", "twinETag")}
         sections = line.get("properties", {}).items()
-        values = {name: {key: value for key, value in section.items() if key not in ("$metadata", "$version")}
-                  for name, section in sections}
+        values = {
+            name: {key: value for key, value in section.items() if key not in ("$metadata", "$version")}
+            for name, section in sections
+        }
         return {**line, "properties": values}
 
     return {(line["id"], line.get("moduleId")): plain(line) for line in lines}

@@ -22,8 +22,13 @@ class CDevice:
         token = token or device.token()
         # The C SDK does not encode slashes in the audience.
         self.auth = authentication.SASTokenAuth(
-            f"localhost/devices/{device.id}", f"amqps://localhost/devices/{device.id}", token,
-            expires_at=time.time() + 3600, verify=device.hub.ca, transport_type=TRANSPORTS[transport])
+            f"localhost/devices/{device.id}",
+            f"amqps://localhost/devices/{device.id}",
+            token,
+            expires_at=time.time() + 3600,
+            verify=device.hub.ca,
+            transport_type=TRANSPORTS[transport],
+        )
         self.connection = uamqp.Connection("localhost", self.auth, container_id=f"c-{device.id}", max_frame_size=65536)
         self.clients = []
         self.answers = {}
@@ -52,20 +57,37 @@ class CDevice:
 
     def sender(self, rest, settled=False, **options):
         mode = constants.SenderSettleMode.Settled if settled else constants.SenderSettleMode.Unsettled
-        return self.open_client(uamqp.SendClient(
-            self.address(rest), auth=self.auth, send_settle_mode=mode,
-            error_policy=uamqp.errors.ErrorPolicy(max_retries=0), **options))
+        return self.open_client(
+            uamqp.SendClient(
+                self.address(rest),
+                auth=self.auth,
+                send_settle_mode=mode,
+                error_policy=uamqp.errors.ErrorPolicy(max_retries=0),
+                **options,
+            )
+        )
 
     def receiver(self, rest, **options):
-        return self.open_client(uamqp.ReceiveClient(
-            self.address(rest), auth=self.auth, prefetch=20, auto_complete=False,
-            error_policy=uamqp.errors.ErrorPolicy(max_retries=0), **options))
+        return self.open_client(
+            uamqp.ReceiveClient(
+                self.address(rest),
+                auth=self.auth,
+                prefetch=20,
+                auto_complete=False,
+                error_policy=uamqp.errors.ErrorPolicy(max_retries=0),
+                **options,
+            )
+        )
 
     def pair(self, rest, prefix):
-        properties = {types.AMQPSymbol("com.microsoft:channel-correlation-id"): f"{prefix}:{uuid.uuid4()}",
-                      types.AMQPSymbol("com.microsoft:api-version"): "2020-09-30"}
-        return (self.sender(rest, settled=prefix == "twin", link_properties=properties),
-                self.receiver(rest, link_properties=properties))
+        properties = {
+            types.AMQPSymbol("com.microsoft:channel-correlation-id"): f"{prefix}:{uuid.uuid4()}",
+            types.AMQPSymbol("com.microsoft:api-version"): "2020-09-30",
+        }
+        return (
+            self.sender(rest, settled=prefix == "twin", link_properties=properties),
+            self.receiver(rest, link_properties=properties),
+        )
 
     def open_twin(self):
         self.twin_out, self.twin_in = self.pair("twin", "twin")
@@ -79,8 +101,11 @@ class CDevice:
         if resource:
             annotations[types.AMQPSymbol("resource")] = resource
         correlation = str(uuid.uuid4())
-        self.twin_out.send_message(uamqp.Message(
-            body, annotations=annotations, properties=uamqp.message.MessageProperties(correlation_id=correlation)))
+        self.twin_out.send_message(
+            uamqp.Message(
+                body, annotations=annotations, properties=uamqp.message.MessageProperties(correlation_id=correlation)
+            )
+        )
         until(lambda: self.read_twin() or correlation in self.answers, f"a response to {operation}")
         return self.answers.pop(correlation)
 
@@ -103,9 +128,13 @@ class CDevice:
         """Settles a direct method call and sends the response."""
         with contextlib.suppress(Exception):
             call.accept()
-        self.methods_out.send_message(uamqp.Message(
-            body, application_properties={"IoThub-status": types.AMQPInt(status)},
-            properties=uamqp.message.MessageProperties(correlation_id=call.properties.correlation_id)))
+        self.methods_out.send_message(
+            uamqp.Message(
+                body,
+                application_properties={"IoThub-status": types.AMQPInt(status)},
+                properties=uamqp.message.MessageProperties(correlation_id=call.properties.correlation_id),
+            )
+        )
 
     def work(self, limit=LIMIT):
         """Processes pending outcomes and flows of the connection."""

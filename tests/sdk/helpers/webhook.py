@@ -34,7 +34,8 @@ class Webhook:
             # Do the TLS handshake in the thread of the connection. Otherwise a client that rejects the certificate
             # would block the others.
             self.server.socket = context.wrap_socket(
-                self.server.socket, server_side=True, do_handshake_on_connect=False)
+                self.server.socket, server_side=True, do_handshake_on_connect=False
+            )
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     @property

@@ -46,8 +46,15 @@ def base64_text(body):
 
 
 MESSAGES = [
-    {"body": base64_text(b'{"t": 21.5}'), "messageId": "id-1", "correlationId": "c-1", "userId": "u-1",
-     "contentType": "application/json", "contentEncoding": "utf-8", "app": [["k", "v=1+2"], ["a b", "c&d/e"]]},
+    {
+        "body": base64_text(b'{"t": 21.5}'),
+        "messageId": "id-1",
+        "correlationId": "c-1",
+        "userId": "u-1",
+        "contentType": "application/json",
+        "contentEncoding": "utf-8",
+        "app": [["k", "v=1+2"], ["a b", "c&d/e"]],
+    },
     {"body": base64_text(bytes(range(256))), "messageId": "id-2", "app": []},
     {"body": base64_text(b"x" * 60_000), "messageId": "id-3", "app": [["n", "3"]]},
 ]
@@ -65,8 +72,13 @@ def compare(messages, events, exact):
         assert event["body"] == expected["body"]
         # HTTPS header names are case-insensitive, and `iothub-creation-time-utc` may be added by the SDK.
         assert dict(expected["app"]).items() <= event["app"].items()
-        for name, system_name in [("messageId", "message-id"), ("correlationId", "correlation-id"), ("userId", "user-id"),
-                            ("contentType", "content-type"), ("contentEncoding", "content-encoding")]:
+        for name, system_name in [
+            ("messageId", "message-id"),
+            ("correlationId", "correlation-id"),
+            ("userId", "user-id"),
+            ("contentType", "content-type"),
+            ("contentEncoding", "content-encoding"),
+        ]:
             # Over AMQP the SDK does not send the user id.
             if name != "userId" or exact:
                 found = event["system"].get(system_name)
@@ -86,14 +98,20 @@ def test_https_telemetry_arrives_singly_and_in_a_batch(hub, java, device_client)
     java.ask("send", name=device_client.id, messages=messages)
     check_events(hub, device_client.id, messages)
     java.ask("send", name=device_client.id, messages=messages, batch=True)
-    events = eventhub.wait_for(hub, device_client.id, 2 * len(messages))[len(messages):]
+    events = eventhub.wait_for(hub, device_client.id, 2 * len(messages))[len(messages) :]
     assert [event["body"] for event in events] == [message["body"] for message in messages]
     assert [event["app"].get("n") for event in events] == [None, None, "3"]
 
 
 def send_command(java, device_id, number, **app):
-    java.ask("serviceSend", deviceId=device_id, messageId=f"{device_id}-{number}", correlationId=f"c-{number}",
-             body=f"command {number}", app=app)
+    java.ask(
+        "serviceSend",
+        deviceId=device_id,
+        messageId=f"{device_id}-{number}",
+        correlationId=f"c-{number}",
+        body=f"command {number}",
+        app=app,
+    )
 
 
 def check_settled(device, *statuses):
@@ -114,7 +132,9 @@ def test_command_is_received_and_completed(java, device_client):
         assert event["correlationId"] == f"c-{number}"
         assert {"k": f"v={number}/&", "n": str(number)}.items() <= dict(event["app"]).items()
     check_settled(device_client, "success", "success", "success")
-    bodies = [event["body"] for event in java.events if event["event"] == "message" and event["name"] == device_client.id]
+    bodies = [
+        event["body"] for event in java.events if event["event"] == "message" and event["name"] == device_client.id
+    ]
     assert bodies == ["command 0", "command 1", "command 2"], "the commands must arrive in order, each once"
 
 
@@ -137,7 +157,9 @@ def test_feedback_reports_every_outcome(java):
         assert record["generationId"] == device.record["generationId"]
 
 
-LOSES_TWIN_RESPONSES = pytest.mark.client_fault("the Java SDK can lose a twin response (Azure/azure-iot-sdk-java issue 1803)")
+LOSES_TWIN_RESPONSES = pytest.mark.client_fault(
+    "the Java SDK can lose a twin response (Azure/azure-iot-sdk-java issue 1803)"
+)
 
 
 def ask_with_retry(java, op, **fields):
@@ -180,8 +202,9 @@ def test_twin_is_read_patched_and_observed(java, device_client):
         java.ask("servicePatch", deviceId=device_client.id, desired={"step": f"{number}", "old": {"x": number}})
         event = java.event("desired", name=device_client.id, version=number)
         assert event["desired"]["step"] == f"{number}"
-    versions = [event["version"] for event in java.events
-                if event["event"] == "desired" and event["name"] == device_client.id]
+    versions = [
+        event["version"] for event in java.events if event["event"] == "desired" and event["name"] == device_client.id
+    ]
     assert versions == [2, 3, 4]
     twin = get_twin(java, device_client.id)
     assert (twin["desiredVersion"], twin["reportedVersion"]) == (4, reported_version)
@@ -243,8 +266,12 @@ def test_module_has_its_own_identity_and_twin(hub, java, device, protocol):
     assert answer.status in (200, 201), answer
     key = answer.json["authentication"]["symmetricKey"]["primaryKey"]
     name = f"{device.id}/mod1"
-    java.ask("open", name=name, protocol=protocol,
-             connectionString=f"HostName={HOSTNAME};DeviceId={device.id};ModuleId=mod1;SharedAccessKey={key}")
+    java.ask(
+        "open",
+        name=name,
+        protocol=protocol,
+        connectionString=f"HostName={HOSTNAME};DeviceId={device.id};ModuleId=mod1;SharedAccessKey={key}",
+    )
     java.ask("send", name=name, messages=MESSAGES[:1], output="out1")
     (event,) = check_events(hub, device.id, MESSAGES[:1], exact=protocol.startswith("MQTT"))
     assert event["system"]["iothub-connection-module-id"] == "mod1"
@@ -260,15 +287,22 @@ def test_module_has_its_own_identity_and_twin(hub, java, device, protocol):
 @LOSES_TWIN_RESPONSES
 def test_multiplexed_devices_share_one_connection(hub, java, protocol):
     devices = [hub.device(f"mux-{protocol.lower()}-{number}") for number in range(10)]
-    assert java.ask("multiplex", name=protocol, hostName=HOSTNAME, protocol=protocol, devices=[
-        {"name": device.id, "connectionString": connection_string(device)} for device in devices]) == len(devices)
+    assert java.ask(
+        "multiplex",
+        name=protocol,
+        hostName=HOSTNAME,
+        protocol=protocol,
+        devices=[{"name": device.id, "connectionString": connection_string(device)} for device in devices],
+    ) == len(devices)
     for device in devices:
         java.ask("receive", name=device.id)
         java.ask("methods", name=device.id)
         java.ask("desired", name=device.id)
     # The SDK identifies the messages of a connection by their ids alone, so every device needs ids of its own.
-    messages = {device.id: [{**message, "messageId": f"{device.id} {message['messageId']}"} for message in MESSAGES]
-                for device in devices}
+    messages = {
+        device.id: [{**message, "messageId": f"{device.id} {message['messageId']}"} for message in MESSAGES]
+        for device in devices
+    }
     for wait in [java.begin("send", name=name, messages=batch) for name, batch in messages.items()]:
         wait()
     events = eventhub.read_all(hub)

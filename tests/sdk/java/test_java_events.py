@@ -28,6 +28,7 @@ def hubs(java):
 @pytest.fixture(scope="module")
 def builder(hub, java, hubs):
     """Returns a function that creates builders of clients without retries."""
+
     def make(connection_string=None, group="$Default", transport="AMQP"):
         retry = java.azure.core.amqp.AmqpRetryOptions().setMaxRetries(0).setTryTimeout("PT30S")
         client_builder = hubs.EventHubClientBuilder().consumerGroup(group).retryOptions(retry).transportType(transport)
@@ -66,9 +67,15 @@ def test_event_hub_and_partition_properties(hub, hubs, client, partition):
     assert list(metadata.getPartitionIds()) == list(client.getPartitionIds()) == ["0", "1", "2", "3"]
     assert metadata.getCreatedAt() and client.getFullyQualifiedNamespace() == "127.0.0.1"
     properties = client.getPartitionProperties(name)
-    assert (properties.getId(), properties.getEventHubName(), properties.isEmpty()) == (name, eventhub.entity(hub), False)
+    assert (properties.getId(), properties.getEventHubName(), properties.isEmpty()) == (
+        name,
+        eventhub.entity(hub),
+        False,
+    )
     assert (properties.getBeginningSequenceNumber(), properties.getLastEnqueuedSequenceNumber()) == (
-            0, events[-1]["sequence"])
+        0,
+        events[-1]["sequence"],
+    )
     assert (properties.getLastEnqueuedOffset(), bool(properties.getLastEnqueuedTime())) == (events[-1]["offset"], True)
     other = next(number for number in "0123" if number != name)
     assert client.getPartitionProperties(other).isEmpty()
@@ -175,7 +182,8 @@ class Receiver:
         if level is not None:
             options = options.setOwnerLevel(level)
         self.running = self.client.receiveFromPartition(name, hubs.models.EventPosition.earliest(), options).subscribe(
-            Callback(self.name), Callback(f"{self.name} failed"))
+            Callback(self.name), Callback(f"{self.name} failed")
+        )
 
     def first_event(self):
         """Waits for the first event."""
@@ -254,7 +262,8 @@ def test_access_to_events_requires_service_connect(hub, java, hubs, builder):
     wrong = hub.events.replace(sas.parse(hub.events)["SharedAccessKey"], "bm90IHRoZSBrZXk=")
     registry = sas.parse(hub.settings["IRONHUB_POLICY_REGISTRYREAD_CONNECTION_STRING"])
     no_access = hub.events.replace(sas.parse(hub.events)["SharedAccessKey"], registry["SharedAccessKey"]).replace(
-        "SharedAccessKeyName=iothubowner", "SharedAccessKeyName=registryRead")
+        "SharedAccessKeyName=iothubowner", "SharedAccessKeyName=registryRead"
+    )
     missing = hub.events.replace(f"EntityPath={eventhub.entity(hub)}", "EntityPath=no-such-entity")
     for text, condition in ((wrong, "UNAUTHORIZED_ACCESS"), (no_access, "UNAUTHORIZED_ACCESS"), (missing, "NOT_FOUND")):
         client = builder(text).buildConsumerClient()
@@ -265,12 +274,19 @@ def test_access_to_events_requires_service_connect(hub, java, hubs, builder):
         client.close()
     # The two credential types of the SDK: a token, and a policy name with its key.
     parts = sas.parse(hub.events)
-    token = sas.token(f"sb://localhost/{parts['EntityPath']}", parts["SharedAccessKey"], parts["SharedAccessKeyName"],
-                      raw_key=True)
+    token = sas.token(
+        f"sb://localhost/{parts['EntityPath']}", parts["SharedAccessKey"], parts["SharedAccessKeyName"], raw_key=True
+    )
     credentials = java.azure.core.credential
-    for accepted in (credentials.AzureSasCredential(token),
-                  credentials.AzureNamedKeyCredential(parts["SharedAccessKeyName"], parts["SharedAccessKey"])):
-        client = hubs.EventHubClientBuilder().consumerGroup("$Default").credential(
-            "localhost", parts["EntityPath"], accepted).buildConsumerClient()
+    for accepted in (
+        credentials.AzureSasCredential(token),
+        credentials.AzureNamedKeyCredential(parts["SharedAccessKeyName"], parts["SharedAccessKey"]),
+    ):
+        client = (
+            hubs.EventHubClientBuilder()
+            .consumerGroup("$Default")
+            .credential("localhost", parts["EntityPath"], accepted)
+            .buildConsumerClient()
+        )
         assert list(client.getPartitionIds()) == ["0", "1", "2", "3"]
         client.close()

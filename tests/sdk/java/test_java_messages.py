@@ -21,6 +21,7 @@ names = itertools.count(1)
 @pytest.fixture(scope="module")
 def options(java):
     """Creates client options with the JVM's default trust store, which contains the hub's CA."""
+
     def make(kind):
         return kind.builder().sslContext(Class(java, "javax.net.ssl.SSLContext").getDefault()).build()
 
@@ -63,8 +64,9 @@ def test_messages_are_delivered_to_devices_and_modules(hub, java, sender):
     text = module.connection_string.replace("HostName=localhost;", f"HostName={HOSTNAME};")
     java.ask("open", name=f"{name}/m", connectionString=text, protocol="AMQPS")
     java.ask("receive", name=f"{name}/m")
-    sent = message(java, b"bytes \xc3\xa4", CorrelationId="c-1", UserId="back end",
-                   Properties={"k": "v=1&2", "empty": ""})
+    sent = message(
+        java, b"bytes \xc3\xa4", CorrelationId="c-1", UserId="back end", Properties={"k": "v=1&2", "empty": ""}
+    )
     assert sender.isOpen()
     sender.send(device.id, sent)
     event = java.event("message", name=name)
@@ -90,12 +92,15 @@ def test_refused_message_does_not_detach_the_link(hub, java, sender):
     for number in range(QUEUE):
         sender.sendAsync(full.id, message(java, f"{number}"), callback, None)
     assert all(result.wasSentSuccessfully() for (result,) in java.calls(callback.name, QUEUE))
-    expect_exception("IotHubDeviceMaximumQueueDepthExceededException", sender.send, full.id, message(java, "one too many"))
+    expect_exception(
+        "IotHubDeviceMaximumQueueDepthExceededException", sender.send, full.id, message(java, "one too many")
+    )
     expect_exception("IotHubNotFoundException", sender.send, "j-nobody", message(java, "to nobody"))
     expect_exception("IotHubNotFoundException", sender.send, full.id, "nothing", message(java, "to no module"))
     expect_exception("IotHubMessageTooLargeException", sender.send, other.id, message(java, "x" * 70_000))
-    expect_exception("IotHubException", sender.send, other.id,
-                     message(java, "late", ExpiryTimeUtc=int(time.time() - 600) * 1000))
+    expect_exception(
+        "IotHubException", sender.send, other.id, message(java, "late", ExpiryTimeUtc=int(time.time() - 600) * 1000)
+    )
     callback = Callback(f"refused for {full.id}")
     sender.sendAsync(full.id, message(java, "one too many"), callback, None)
     (result,) = java.calls(callback.name)[0]
@@ -127,7 +132,8 @@ def test_sending_requires_service_connect(hub, java, options, protocol):
 def credential(hub, java):
     parts = sas.parse(hub.settings["IRONHUB_POLICY_SERVICE_CONNECTION_STRING"])
     return java.azure.core.credential.AzureSasCredential(
-        sas.token(HOSTNAME, parts["SharedAccessKey"], parts["SharedAccessKeyName"]))
+        sas.token(HOSTNAME, parts["SharedAccessKey"], parts["SharedAccessKeyName"])
+    )
 
 
 @pytest.mark.parametrize("protocol", PROTOCOLS)
@@ -141,7 +147,8 @@ def test_abandoned_feedback_is_delivered_again(hub, java, options, protocol):
     answers = [Constant(package.AcknowledgementType, name) for name in ("ABANDON", "COMPLETE")]
     callback = Callback(f"feedback by {protocol}", *answers)
     processor = package.MessageFeedbackProcessorClient(
-        HOSTNAME, sas_credential, protocol, callback, options(package.MessageFeedbackProcessorClientOptions))
+        HOSTNAME, sas_credential, protocol, callback, options(package.MessageFeedbackProcessorClientOptions)
+    )
     processor.start()
     assert processor.isRunning()
     purged, silent = message(java, "purged", "Full"), message(java, "silent", "None")
@@ -156,7 +163,9 @@ def test_abandoned_feedback_is_delivered_again(hub, java, options, protocol):
         # An abandoned batch is delivered again, so there are more than two records.
         feedback[:] = [
             (record.getOriginalMessageId(), record.getStatusCode(), record.getDeviceId(), record.getDescription())
-            for (batch,) in java.calls(callback.name) for record in batch.getRecords()]
+            for (batch,) in java.calls(callback.name)
+            for record in batch.getRecords()
+        ]
         return {name for name, *_ in feedback} >= {purged.getMessageId(), late.getMessageId()} and len(feedback) > 2
 
     until(records, lambda: f"feedback of the purged and the expired message; there is {feedback}")
@@ -175,7 +184,8 @@ def test_abandoned_file_notification_is_delivered_again(hub, java, options, prot
     answers = [Constant(package.AcknowledgementType, name) for name in ("ABANDON", "COMPLETE")]
     callback = Callback(f"files by {protocol}", *answers)
     processor = package.FileUploadNotificationProcessorClient(
-        hub.service, protocol, callback, options(package.FileUploadNotificationProcessorClientOptions))
+        hub.service, protocol, callback, options(package.FileUploadNotificationProcessorClientOptions)
+    )
     processor.start()
     java.ask("open", name=device.id, connectionString=connection_string(device), protocol="HTTPS")
     storage_info = java.ask("uploadUri", name=device.id, blobName="folder/file.txt")

@@ -31,10 +31,19 @@ class Processor:
         start = {str(number): hubs.models.EventPosition.earliest() for number in range(PARTITIONS)}
         retry = java.azure.core.amqp.AmqpRetryOptions().setMaxRetries(0)
         self.client = (
-            hubs.EventProcessorClientBuilder().connectionString(hub.events).consumerGroup("$Default").checkpointStore(store)
-            .retryOptions(retry).transportType(transport).initialPartitionEventPosition(start)
-            .loadBalancingUpdateInterval("PT1S").partitionOwnershipExpirationInterval("PT6S")
-            .processEvent(Callback(self.name)).processError(Callback(f"{self.name} failed")).buildEventProcessorClient())
+            hubs.EventProcessorClientBuilder()
+            .connectionString(hub.events)
+            .consumerGroup("$Default")
+            .checkpointStore(store)
+            .retryOptions(retry)
+            .transportType(transport)
+            .initialPartitionEventPosition(start)
+            .loadBalancingUpdateInterval("PT1S")
+            .partitionOwnershipExpirationInterval("PT6S")
+            .processEvent(Callback(self.name))
+            .processError(Callback(f"{self.name} failed"))
+            .buildEventProcessorClient()
+        )
         self.client.start()
         self.done = 0
         self.bodies = []
@@ -43,7 +52,7 @@ class Processor:
         """Updates the checkpoint for every event since the last call."""
         calls = [event for event in list(self.java.events) if event.get("name") == self.name]
         if len(calls) > self.done:
-            for (context,) in self.java.calls(self.name, len(calls))[self.done:]:
+            for (context,) in self.java.calls(self.name, len(calls))[self.done :]:
                 self.bodies.append(context.getEventData().getBodyAsString())
                 context.updateCheckpoint()
             self.done = len(calls)
@@ -99,8 +108,10 @@ def test_processors_balance_partitions_and_resume_from_checkpoints(hub, devices,
     until(lambda: len(state(hub, container)[0]) == 1, "one processor owns all partitions")
     assert set(state(hub, container)[0]) == {first.client.getIdentifier()}
     second = java_processors(container, transport)
-    until(lambda: balanced(hub, container),
-          lambda: f"the partitions are balanced between two processors: {state(hub, container)[0]}")
+    until(
+        lambda: balanced(hub, container),
+        lambda: f"the partitions are balanced between two processors: {state(hub, container)[0]}",
+    )
     sent = send(devices)
     wait_for_checkpoints(hub, container, first, second)
     assert len(first.bodies) + len(second.bodies) >= sent

@@ -30,10 +30,12 @@ def twins(hub, java):
 
 def credential(hub, java, policy="iothubowner", **options):
     """Returns an AzureSasCredential with a token of this policy."""
-    parts = sas.parse(hub.settings[f"IRONHUB_POLICY_{policy.upper()}_CONNECTION_STRING"] if policy != "iothubowner"
-                      else hub.service)
+    parts = sas.parse(
+        hub.settings[f"IRONHUB_POLICY_{policy.upper()}_CONNECTION_STRING"] if policy != "iothubowner" else hub.service
+    )
     return java.azure.core.credential.AzureSasCredential(
-        sas.token(HOSTNAME, parts["SharedAccessKey"], parts["SharedAccessKeyName"], **options))
+        sas.token(HOSTNAME, parts["SharedAccessKey"], parts["SharedAccessKeyName"], **options)
+    )
 
 
 def test_device_with_keys_is_created_updated_and_deleted(hub, java, registry):
@@ -183,8 +185,12 @@ def test_errors_become_the_sdks_exceptions(hub, java, registry, twins):
     reader = registries(HOSTNAME, credential(hub, java, "registryRead"))
     assert reader.getDevice("j-credential").getDeviceId() == "j-credential"
     expect_error("Unauthorized", "IotHubUnauthorizedAccess", reader.removeDevice, "j-credential")
-    expect_error("Unauthorized", "IotHubUnauthorizedAccess", java.sdk.twin.TwinClient(
-        HOSTNAME, credential(hub, java, "registryReadWrite")).get, "j-credential")
+    expect_error(
+        "Unauthorized",
+        "IotHubUnauthorizedAccess",
+        java.sdk.twin.TwinClient(HOSTNAME, credential(hub, java, "registryReadWrite")).get,
+        "j-credential",
+    )
 
     bad = java.sdk.registry.Device("j" * 129)
     expect_error("BadFormat", "ArgumentInvalid", registry.addDevice, bad)

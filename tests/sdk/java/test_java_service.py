@@ -27,7 +27,8 @@ def online(hub, java):
 def credential(hub, java):
     parts = sas.parse(hub.service)
     return java.azure.core.credential.AzureSasCredential(
-        sas.token(HOSTNAME, parts["SharedAccessKey"], parts["SharedAccessKeyName"]))
+        sas.token(HOSTNAME, parts["SharedAccessKey"], parts["SharedAccessKeyName"])
+    )
 
 
 def tagged_devices(hub, name, count, **tags):
@@ -55,16 +56,25 @@ def test_queries_return_all_pages(hub, java):
     assert sorted(twin.getDeviceId() for twin in twins) == sorted(device.id for device in devices)
     rates = [twin.getDesiredProperties().toJsonObject().get("rate") for twin in twins]
     assert sorted(rates, key=str) == [5, None, None, None, None, None, None]
-    assert [twin.getDeviceId() for twin in rows(java.sdk.twin.TwinClient(HOSTNAME, credential(hub, java)).query(
-        "SELECT * FROM devices WHERE properties.desired.rate = 5"))] == [devices[3].id]
+    assert [
+        twin.getDeviceId()
+        for twin in rows(
+            java.sdk.twin.TwinClient(HOSTNAME, credential(hub, java)).query(
+                "SELECT * FROM devices WHERE properties.desired.rate = 5"
+            )
+        )
+    ] == [devices[3].id]
     hub.registry.create_module(devices[0].id, "m")
     modules = rows(queries.queryTwins(f"SELECT * FROM devices.modules WHERE deviceId = '{devices[0].id}'"))
     assert [(twin.getDeviceId(), twin.getModuleId()) for twin in modules] == [(devices[0].id, "m")]
 
     raw = list(rows(queries.queryRaw("SELECT deviceId FROM devices WHERE tags.fleet = 'java'", pages), pages))
     assert len(raw) == len(devices) and all('"deviceId"' in row for row in raw)
-    (row,) = rows(queries.queryRaw(
-        "SELECT tags.fleet AS fleet, COUNT() AS n FROM devices WHERE tags.fleet = 'java' GROUP BY tags.fleet"))
+    (row,) = rows(
+        queries.queryRaw(
+            "SELECT tags.fleet AS fleet, COUNT() AS n FROM devices WHERE tags.fleet = 'java' GROUP BY tags.fleet"
+        )
+    )
     assert '"n":7' in row
     assert list(rows(queries.queryTwins("SELECT * FROM devices WHERE tags.fleet = 'none'"))) == []
     expect_error("BadFormat", "ArgumentInvalid", queries.queryTwins, "SELECT * FROM devices WHERE")
@@ -83,8 +93,13 @@ def options(java, builder, **values):
 def test_direct_method_responses_and_errors(hub, java, online):
     methods = java.sdk.methods.DirectMethodsClient(hub.service)
     kind = java.sdk.methods.DirectMethodRequestOptions
-    call = options(java, kind, payload={"delay": 3, "list": [1, None]}, methodResponseTimeoutSeconds=20,
-                   methodConnectTimeoutSeconds=5)
+    call = options(
+        java,
+        kind,
+        payload={"delay": 3, "list": [1, None]},
+        methodResponseTimeoutSeconds=20,
+        methodConnectTimeoutSeconds=5,
+    )
     answer = methods.invoke(online.id, "reboot", call)
     assert (answer.getStatus(), answer.getPayloadAsJsonElement()) == (200, {"delay": 3, "list": [1, None]})
     client = java.sdk.methods.DirectMethodsClient(HOSTNAME, credential(hub, java))
@@ -94,10 +109,11 @@ def test_direct_method_responses_and_errors(hub, java, online):
     hub.registry.create_module(offline.id, "m")
     now = options(java, kind, methodConnectTimeoutSeconds=0)
     for arguments, code, description in (
-            ((offline.id, "reboot", now), 404103, "DeviceNotOnline"),
-            ((offline.id, "m", "reboot", now), 404103, "DeviceNotOnline"),
-            ((offline.id, "nobody", "reboot"), 404010, "ModuleNotFound"),
-            (("j-nobody", "reboot"), 404001, "DeviceNotFound")):
+        ((offline.id, "reboot", now), 404103, "DeviceNotOnline"),
+        ((offline.id, "m", "reboot", now), 404103, "DeviceNotOnline"),
+        ((offline.id, "nobody", "reboot"), 404010, "ModuleNotFound"),
+        (("j-nobody", "reboot"), 404001, "DeviceNotFound"),
+    ):
         with pytest.raises(JavaError) as raised:
             methods.invoke(*arguments)
         assert raised.value.type == "IotHubNotFoundException", raised.value
@@ -119,7 +135,9 @@ def test_direct_method_of_a_module(hub, java):
 
 def counts(job):
     found = job.getJobStatistics()
-    return tuple(getattr(found, f"get{name}Count")() for name in ("Device", "Succeeded", "Failed", "Running", "Pending"))
+    return tuple(
+        getattr(found, f"get{name}Count")() for name in ("Device", "Succeeded", "Failed", "Running", "Pending")
+    )
 
 
 def wait_for_job(jobs, name):
@@ -152,8 +170,14 @@ def test_jobs_are_scheduled_queried_and_cancelled(hub, java, online):
     expect_error("NotFound", "JobNotFound", jobs.get, "j-no-job")
     expect_error("BadFormat", "ArgumentInvalid", jobs.scheduleUpdateTwin, "j-bad-job", "tags.floor =", wanted, now, 60)
 
-    call = options(java, java.sdk.jobs.DirectMethodsJobOptions, payload={"delay": 1}, methodResponseTimeoutSeconds=30,
-                   methodConnectTimeoutSeconds=5, maxExecutionTimeSeconds=60)
+    call = options(
+        java,
+        java.sdk.jobs.DirectMethodsJobOptions,
+        payload={"delay": 1},
+        methodResponseTimeoutSeconds=30,
+        methodConnectTimeoutSeconds=5,
+        maxExecutionTimeSeconds=60,
+    )
     condition = f"deviceId IN ['{online.id}', '{devices[0].id}']"
     jobs.scheduleDirectMethod("j-method-job", condition, "reboot", now, call)
     job = wait_for_job(jobs, "j-method-job")
@@ -176,8 +200,11 @@ def test_jobs_are_scheduled_queried_and_cancelled(hub, java, online):
     every = java.sdk.query.QueryClient(hub.service).queryJobs(None, None, pages)
     assert {job.getJobId() for job in rows(every, pages)} == {"j-twin-job", "j-method-job", "j-later"}
     # The SDK cannot read the response of a device in a method job, because it expects it at another place in the JSON.
-    (failed,) = rows(java.sdk.query.QueryClient(hub.service).queryJobs(
-        "SELECT * FROM devices.jobs WHERE devices.jobs.jobId = 'j-method-job' AND devices.jobs.status = 'failed'"))
+    (failed,) = rows(
+        java.sdk.query.QueryClient(hub.service).queryJobs(
+            "SELECT * FROM devices.jobs WHERE devices.jobs.jobId = 'j-method-job' AND devices.jobs.status = 'failed'"
+        )
+    )
     assert failed.getDeviceId() == devices[0].id and failed.getError()
 
 
@@ -197,15 +224,19 @@ def test_configuration_is_applied_replaced_and_deleted(hub, java):
     made = client.create(wanted)
     assert (made.getId(), made.getPriority(), made.getLabels()) == ("j-cfg", 10, {"env": "test"})
     expect_error("Conflict", "GenericConflict", client.create, wanted)
-    until(lambda: hub.registry.twin(device)["properties"]["desired"].get("chiller") == {"t": 66},
-          "the configuration is applied")
+    until(
+        lambda: hub.registry.twin(device)["properties"]["desired"].get("chiller") == {"t": 66},
+        "the configuration is applied",
+    )
 
     def metric_results():
         found = client.get("j-cfg")
         return found.getSystemMetrics().getResults(), found.getMetrics().getResults()
 
-    until(lambda: metric_results() == ({"targetedCount": 1, "appliedCount": 1}, {"done": 1}),
-          lambda: f"metrics; they are {metric_results()}")
+    until(
+        lambda: metric_results() == ({"targetedCount": 1, "appliedCount": 1}, {"done": 1}),
+        lambda: f"metrics; they are {metric_results()}",
+    )
     assert "j-cfg" in java.sdk.twin.TwinClient(hub.service).get(device.id).getConfigurations()
 
     found = client.get("j-cfg")

@@ -3,11 +3,11 @@
 // in:  { connectionString, group, storage, container, consumers }: reads from the checkpoints, or else from the beginning,
 //      up to the current end of every partition, and checkpoints every batch
 // out: { shares, bodies, errors }: `shares` is the number of partitions of each consumer at the end
-import { answer, request, require, until } from './sdk.mjs';
+import { answer, request, require, until } from "./sdk.mjs";
 
-const { EventHubConsumerClient, earliestEventPosition } = require('@azure/event-hubs');
-const { BlobCheckpointStore } = require('@azure/eventhubs-checkpointstore-blob');
-const { ContainerClient } = require('@azure/storage-blob');
+const { EventHubConsumerClient, earliestEventPosition } = require("@azure/event-hubs");
+const { BlobCheckpointStore } = require("@azure/eventhubs-checkpointstore-blob");
+const { ContainerClient } = require("@azure/storage-blob");
 
 const wanted = request();
 const store = new BlobCheckpointStore(new ContainerClient(wanted.storage, wanted.container));
@@ -19,7 +19,7 @@ const subscriptions = [];
 for (let number = 0; number < wanted.consumers; number++) {
   const client = new EventHubConsumerClient(wanted.group, wanted.connectionString, store, {
     loadBalancingOptions: {
-      strategy: 'balanced',
+      strategy: "balanced",
       updateIntervalInMs: 500,
       partitionOwnershipExpirationIntervalInMs: 5000,
     },
@@ -35,7 +35,7 @@ for (let number = 0; number < wanted.consumers; number++) {
         },
         // This error is expected when the other consumer takes a partition.
         processError: async (error) => {
-          if (error.code !== 'ReceiverDisconnectedError') errors.push(`${error.code ?? error.name}: ${error.message}`);
+          if (error.code !== "ReceiverDisconnectedError") errors.push(`${error.code ?? error.name}: ${error.message}`);
         },
       },
       { startPosition: earliestEventPosition, maxBatchSize: 10, maxWaitTimeInSeconds: 1 },
@@ -65,18 +65,15 @@ async function update() {
   checkpoints = Object.fromEntries(found.map((one) => [one.partitionId, one.sequenceNumber]));
   updating = false;
 }
-await until(
-  () => {
-    if (!updating) {
-      updating = true;
-      update().catch((error) => errors.push(error.message));
-    }
-    const claimed = shares.reduce((sum, share) => sum + share, 0) === partitions.length;
-    const even = shares.length === wanted.consumers && shares[shares.length - 1] - shares[0] <= 1;
-    return claimed && even && Object.entries(last).every(([id, number]) => checkpoints[id] === number);
-  },
-  `${wanted.consumers} consumers share the partitions and reach their ends`,
-);
+await until(() => {
+  if (!updating) {
+    updating = true;
+    update().catch((error) => errors.push(error.message));
+  }
+  const claimed = shares.reduce((sum, share) => sum + share, 0) === partitions.length;
+  const even = shares.length === wanted.consumers && shares[shares.length - 1] - shares[0] <= 1;
+  return claimed && even && Object.entries(last).every(([id, number]) => checkpoints[id] === number);
+}, `${wanted.consumers} consumers share the partitions and reach their ends`);
 for (const subscription of subscriptions) await subscription.close();
 for (const one of clients) await one.close();
 answer({ shares, bodies, errors });

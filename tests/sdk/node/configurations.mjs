@@ -2,9 +2,9 @@
 //
 // in:  { connectionString, steps: [[method, ...arguments]] }
 // out: the result of each step, or { error: class, message }
-import { answer, request, require } from './sdk.mjs';
+import { answer, request, require } from "./sdk.mjs";
 
-const { Registry } = require('azure-iothub');
+const { Registry } = require("azure-iothub");
 const { connectionString, steps } = request();
 const registry = Registry.fromConnectionString(connectionString);
 
@@ -13,7 +13,7 @@ for (const [method, ...args] of steps) {
   try {
     const found = await registry[method](...args);
     const body = found?.responseBody ?? found;
-    answers.push(body && 'statusCode' in body ? null : body ?? null);
+    answers.push(body && "statusCode" in body ? null : (body ?? null));
   } catch (error) {
     answers.push({ error: error.constructor.name, message: error.message });
   }

@@ -1,24 +1,29 @@
 // Operations of device and module clients of azure-iot-device, over all transports.
-import { Readable } from 'node:stream';
+import { Readable } from "node:stream";
 
-import { require } from './sdk.mjs';
+import { require } from "./sdk.mjs";
 
-const { Client, Message, ModuleClient } = require('azure-iot-device');
-const { NoRetry } = require('azure-iot-common');
-const mqtt = require('azure-iot-device-mqtt');
-const amqp = require('azure-iot-device-amqp');
-const http = require('azure-iot-device-http');
+const { Client, Message, ModuleClient } = require("azure-iot-device");
+const { NoRetry } = require("azure-iot-common");
+const mqtt = require("azure-iot-device-mqtt");
+const amqp = require("azure-iot-device-amqp");
+const http = require("azure-iot-device-http");
 
 const transports = {
-  mqtt: mqtt.Mqtt, 'mqtt-ws': mqtt.MqttWs, amqp: amqp.Amqp, 'amqp-ws': amqp.AmqpWs, http: http.Http,
+  mqtt: mqtt.Mqtt,
+  "mqtt-ws": mqtt.MqttWs,
+  amqp: amqp.Amqp,
+  "amqp-ws": amqp.AmqpWs,
+  http: http.Http,
 };
-const names = ['messageId', 'correlationId', 'userId', 'contentType', 'contentEncoding', 'expiryTimeUtc', 'to', 'ack'];
+const names = ["messageId", "correlationId", "userId", "contentType", "contentEncoding", "expiryTimeUtc", "to", "ack"];
 
-export function makeMessage(wanted, { Type = Message, transport = '' } = {}) {
-  const message = new Type(Buffer.from(wanted.body ?? '', 'base64'));
+export function makeMessage(wanted, { Type = Message, transport = "" } = {}) {
+  const message = new Type(Buffer.from(wanted.body ?? "", "base64"));
   for (const name of names) if (wanted[name] !== undefined) message[name] = wanted[name];
   // The SDK passes the value unchanged to its AMQP library, which expects milliseconds.
-  if (wanted.expiryTimeUtc && transport.startsWith('amqp')) message.expiryTimeUtc = Date.parse(wanted.expiryTimeUtc + 'Z');
+  if (wanted.expiryTimeUtc && transport.startsWith("amqp"))
+    message.expiryTimeUtc = Date.parse(wanted.expiryTimeUtc + "Z");
   for (const [name, value] of wanted.app ?? []) message.properties.add(name, value);
   return message;
 }
@@ -28,38 +33,44 @@ export function readMessage(message) {
   const app = [];
   for (let at = 0; at < properties.count(); at++) app.push([properties.getItem(at).key, properties.getItem(at).value]);
   const data = message.getData();
-  const found = { body: Buffer.from(data ?? '').toString('base64'), app };
+  const found = { body: Buffer.from(data ?? "").toString("base64"), app };
   for (const name of names) {
     const value = message[name];
-    if (value !== undefined && value !== null && value !== '') found[name] = Buffer.isBuffer(value) ? value.toString() : value;
+    if (value !== undefined && value !== null && value !== "")
+      found[name] = Buffer.isBuffer(value) ? value.toString() : value;
   }
   return found;
 }
 
-const called = (start) => new Promise((resolve, reject) => start((error, result) => (error ? reject(error) : resolve(result))));
+const called = (start) =>
+  new Promise((resolve, reject) => start((error, result) => (error ? reject(error) : resolve(result))));
 
 export function devices(emit) {
   const clients = new Map();
-  const find = ({ client }) => clients.get(client) ?? (() => { throw new Error(`no client ${client}`); })();
+  const find = ({ client }) =>
+    clients.get(client) ??
+    (() => {
+      throw new Error(`no client ${client}`);
+    })();
 
   function watchMessages(name, client, tokens) {
-    client.on('message', (message) => {
+    client.on("message", (message) => {
       const token = tokens.size;
       tokens.set(token, message);
-      emit({ event: 'c2d', client: name, token, message: readMessage(message) });
+      emit({ event: "c2d", client: name, token, message: readMessage(message) });
     });
   }
 
   return {
     async open({ client: name, kind, transport, connectionString, options, retry }) {
-      const Type = kind === 'module' ? ModuleClient : Client;
+      const Type = kind === "module" ? ModuleClient : Client;
       const client = Type.fromConnectionString(connectionString, transports[transport]);
       if (!retry) client.setRetryPolicy(new NoRetry());
       // Only HTTPS clients have to poll for messages.
-      const polling = transport === 'http' ? { http: { receivePolicy: { interval: 0.1, drain: true } } } : {};
-      if (options || transport === 'http') await client.setOptions({ ...options, ...polling });
-      client.on('disconnect', () => emit({ event: 'disconnect', client: name }));
-      client.on('error', (error) => emit({ event: 'error', client: name, message: `${error?.message ?? error}` }));
+      const polling = transport === "http" ? { http: { receivePolicy: { interval: 0.1, drain: true } } } : {};
+      if (options || transport === "http") await client.setOptions({ ...options, ...polling });
+      client.on("disconnect", () => emit({ event: "disconnect", client: name }));
+      client.on("error", (error) => emit({ event: "error", client: name, message: `${error?.message ?? error}` }));
       clients.set(name, { client, transport, tokens: new Map(), unanswered: [] });
       await client.open();
     },
@@ -94,24 +105,27 @@ export function devices(emit) {
     // confirmed.
     async watch(request) {
       const transport = find(request).client._transport;
-      transport.on('twinDesiredPropertiesUpdate', (patch) => emit({ event: 'desired', client: request.client, patch }));
+      transport.on("twinDesiredPropertiesUpdate", (patch) => emit({ event: "desired", client: request.client, patch }));
       await called((done) => transport.enableTwinDesiredPropertiesUpdates(done));
     },
     // Works like applications: reads the twin, then sets a handler for one property.
     async watchProperty(request) {
       const twin = await find(request).client.getTwin();
-      twin.on(`properties.desired.${request.name}`, (value) => emit({ event: 'property', client: request.client, value }));
+      twin.on(`properties.desired.${request.name}`, (value) =>
+        emit({ event: "property", client: request.client, value }),
+      );
     },
     async methods(request) {
       const { client, unanswered } = find(request);
       const listen = client instanceof ModuleClient ? client.onMethod.bind(client) : client.onDeviceMethod.bind(client);
       for (const name of request.names) {
         listen(name, async (call, response) => {
-          emit({ event: 'method', client: request.client, name: call.methodName, payload: call.payload ?? null });
-          if (name === 'silent') return void unanswered.push(response);
-          const payload = name === 'echo' ? call.payload : { method: call.methodName, got: call.payload ?? null };
-          await response.send(call.payload?.status ?? 200, payload).catch((error) =>
-            emit({ event: 'error', client: request.client, message: `${error}` }));
+          emit({ event: "method", client: request.client, name: call.methodName, payload: call.payload ?? null });
+          if (name === "silent") return void unanswered.push(response);
+          const payload = name === "echo" ? call.payload : { method: call.methodName, got: call.payload ?? null };
+          await response
+            .send(call.payload?.status ?? 200, payload)
+            .catch((error) => emit({ event: "error", client: request.client, message: `${error}` }));
         });
       }
     },
@@ -119,8 +133,12 @@ export function devices(emit) {
       await find(request).unanswered.shift().send(200, request.payload);
     },
     async upload(request) {
-      const bytes = Buffer.from(request.body, 'base64');
-      await find(request).client.uploadToBlob(request.name, Readable.from([bytes], { objectMode: false }), bytes.length);
+      const bytes = Buffer.from(request.body, "base64");
+      await find(request).client.uploadToBlob(
+        request.name,
+        Readable.from([bytes], { objectMode: false }),
+        bytes.length,
+      );
     },
     async close(request) {
       const { client } = find(request);

@@ -2,28 +2,32 @@
 //
 // in:  { connectionString, calls: [[method, ...arguments]] }; a method that creates a query returns all its pages
 // out: [{ result } or { error, status }]
-import { answer, request, require } from './sdk.mjs';
+import { answer, request, require } from "./sdk.mjs";
 
-const { ProvisioningServiceClient } = require('azure-iot-provisioning-service');
+const { ProvisioningServiceClient } = require("azure-iot-provisioning-service");
 
 const { connectionString, calls } = request();
 const client = ProvisioningServiceClient.fromConnectionString(connectionString);
 const call = (target, method, ...values) =>
-  new Promise((resolve, reject) => target[method](...values, (error, result) => (error ? reject(error) : resolve(result))));
+  new Promise((resolve, reject) =>
+    target[method](...values, (error, result) => (error ? reject(error) : resolve(result))),
+  );
 
 async function run(method, ...values) {
-  if (!method.endsWith('Query')) return call(client, method, ...values);
+  if (!method.endsWith("Query")) return call(client, method, ...values);
   const query = client[method](...values);
   const pages = [];
-  while (query.hasMoreResults) pages.push(await call(query, 'next'));
+  while (query.hasMoreResults) pages.push(await call(query, "next"));
   return pages;
 }
 
 const results = [];
 for (const one of calls) {
-  results.push(await run(...one).then(
-    (result) => ({ result: result ?? null }),
-    (error) => ({ error: error.name, status: error.response?.statusCode }),
-  ));
+  results.push(
+    await run(...one).then(
+      (result) => ({ result: result ?? null }),
+      (error) => ({ error: error.name, status: error.response?.statusCode }),
+    ),
+  );
 }
 answer(results);

@@ -3,24 +3,25 @@
 // in:  { connectionString, group, partitions: { id: { position, last } }, websocket }: reads each partition from its position up
 //      to the sequence number `last`, or else up to its current end. `websocket: true` uses port 443.
 // out: { events: { id: [event] }, errors, properties, partitionProperties: { id: … } }
-import { answer, request, require, until } from './sdk.mjs';
+import { answer, request, require, until } from "./sdk.mjs";
 
-const { EventHubConsumerClient, earliestEventPosition, latestEventPosition } = require('@azure/event-hubs');
+const { EventHubConsumerClient, earliestEventPosition, latestEventPosition } = require("@azure/event-hubs");
 
 const wanted = request();
-const client = new EventHubConsumerClient(wanted.group ?? '$Default', wanted.connectionString, {
+const client = new EventHubConsumerClient(wanted.group ?? "$Default", wanted.connectionString, {
   retryOptions: { maxRetries: 0 },
-  ...(wanted.websocket ? { webSocketOptions: { webSocket: require('ws') } } : {}),
+  ...(wanted.websocket ? { webSocketOptions: { webSocket: require("ws") } } : {}),
 });
 
 function position(given) {
-  if (given === undefined || given === 'earliest') return earliestEventPosition;
-  if (given === 'latest') return latestEventPosition;
+  if (given === undefined || given === "earliest") return earliestEventPosition;
+  if (given === "latest") return latestEventPosition;
   return given.enqueuedOn === undefined ? given : { ...given, enqueuedOn: new Date(given.enqueuedOn) };
 }
 
 // Decodes binary values such as the user id. The SDK turns them into objects whose keys are indexes.
-const plain = (value) => (value !== null && typeof value === 'object' ? Buffer.from(Object.values(value)).toString() : value);
+const plain = (value) =>
+  value !== null && typeof value === "object" ? Buffer.from(Object.values(value)).toString() : value;
 const plainAll = (map) => Object.fromEntries(Object.entries(map ?? {}).map(([name, value]) => [name, plain(value)]));
 
 function record(event, partition) {
@@ -30,10 +31,10 @@ function record(event, partition) {
     offset: event.offset,
     enqueued: event.enqueuedTimeUtc.getTime(),
     key: event.partitionKey,
-    body: event.body.toString('base64'),
+    body: event.body.toString("base64"),
     app: plainAll(event.properties),
     system: plainAll(event.systemProperties),
-    device: event.systemProperties['iothub-connection-device-id'],
+    device: event.systemProperties["iothub-connection-device-id"],
   };
 }
 

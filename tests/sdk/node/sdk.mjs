@@ -1,10 +1,10 @@
 // Loads the SDKs from the cache directory, and reads and writes JSON on standard input and output.
-import { createRequire } from 'node:module';
-import { readFileSync, writeSync } from 'node:fs';
+import { createRequire } from "node:module";
+import { readFileSync, writeSync } from "node:fs";
 
-export const require = createRequire(process.env.IRONHUB_SDK + '/node/');
+export const require = createRequire(process.env.IRONHUB_SDK + "/node/");
 
-export const request = () => JSON.parse(readFileSync(0, 'utf8'));
+export const request = () => JSON.parse(readFileSync(0, "utf8"));
 
 export function answer(value) {
   const bytes = Buffer.from(JSON.stringify(value));
@@ -12,7 +12,7 @@ export function answer(value) {
     try {
       at += writeSync(1, bytes, at);
     } catch (error) {
-      if (error.code !== 'EAGAIN') throw error;
+      if (error.code !== "EAGAIN") throw error;
     }
   }
 }

@@ -122,17 +122,26 @@ def test_login_that_its_adapter_has_given_up_opens_no_session(hub, devices, role
 
     def count_logins():
         lines = node.admin("/metrics")[1].splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.startswith('ironhub_connects_total{protocol="gateway"'))
+        return sum(
+            float(line.split()[-1]) for line in lines if line.startswith('ironhub_connects_total{protocol="gateway"')
+        )
 
     first, second = (Stream(hub, address=f"{node.address}:7443") for _ in range(2))
     for stream in (first, second):
         stream.send(device.id, b"the stream has logged in", expect=NOT_ATTACHED)
     before = count_logins()
     with hub.pause(number):
-        first.post(first.request(f"{device.id}/{module.module}", attach=proto.Attach(credentials=proto.Credentials(key=module.primary))))
+        first.post(
+            first.request(
+                f"{device.id}/{module.module}", attach=proto.Attach(credentials=proto.Credentials(key=module.primary))
+            )
+        )
         first.send(device.id, b"the hub has begun the login", expect=NOT_ATTACHED)
         first.close()
-        until(lambda: "ironhub_gateway_streams 1\n" in node.admin("/metrics")[1], "the end of the first stream and of its tasks")
+        until(
+            lambda: "ironhub_gateway_streams 1\n" in node.admin("/metrics")[1],
+            "the end of the first stream and of its tasks",
+        )
         hub.until_led(1, others)
         second.attach(device)
         second.send(device.id, b"after both logins")
@@ -159,7 +168,9 @@ async def test_paused_leader_returns_no_stale_data_and_its_session_is_fenced(hub
         stale = older.publish(device.topic, "stale")
         for path, connection in zip(paths, connections):
             connection.head("GET", f"{path}?api-version=2021-04-12", Authorization=token)
-    for connection, expected, field in zip(connections, current, ("tags", "cloudToDeviceMessageCount", "totalDeviceCount")):
+    for connection, expected, field in zip(
+        connections, current, ("tags", "cloudToDeviceMessageCount", "totalDeviceCount")
+    ):
         answer = await connection.answer()
         assert answer is None or answer.status == 503 or answer.json[field] == expected[field], answer
     await older.until_closed()
@@ -185,7 +196,9 @@ async def test_node_without_the_majority_acknowledges_nothing_and_closes_its_cli
     client = await Mqtt.connect(on_node(device, number))
     with hub.pause(*others):
         sent = client.publish(device.topic, "alone")
-        write = asyncio.create_task(asyncio.to_thread(read_status, registry, "PATCH", f"/twins/{device.id}", {"tags": {"alone": 1}}))
+        write = asyncio.create_task(
+            asyncio.to_thread(read_status, registry, "PATCH", f"/twins/{device.id}", {"tags": {"alone": 1}})
+        )
         items = [{"id": "created-alone", "importMode": "create"}]
         bulk = asyncio.create_task(asyncio.to_thread(read_status, registry, "POST", "/devices", items))
         # With the default, the connection would stay open for longer.
@@ -211,13 +224,23 @@ async def test_clients_of_a_dead_node_are_released_and_it_gets_leaders_again(hub
         # Some partitions have no leader now.
         count = registry.request("POST", "/devices/query", {"query": "SELECT COUNT() AS n FROM devices"})
         assert count.status == 503 or count.json == [{"n": total}], count
-        until(lambda: all(registry.twin(device)["connectionState"] == "Disconnected" for device in devices.values()),
-              "the devices of the dead node are disconnected")
+        until(
+            lambda: all(registry.twin(device)["connectionState"] == "Disconnected" for device in devices.values()),
+            "the devices of the dead node are disconnected",
+        )
         eventhub.close_all(receivers)
         for partition in "0123":
-            receivers.append(until(lambda partition=partition: eventhub.try_to_receive(Receiver(hub.at(others[1]), partition, owner_level=1)),
-                                   "the end of the higher epoch"))
-        clients = {device: await Mqtt.connect(on_node(device, other)) for device, other in zip(devices.values(), others * 2)}
+            receivers.append(
+                until(
+                    lambda partition=partition: eventhub.try_to_receive(
+                        Receiver(hub.at(others[1]), partition, owner_level=1)
+                    ),
+                    "the end of the higher epoch",
+                )
+            )
+        clients = {
+            device: await Mqtt.connect(on_node(device, other)) for device, other in zip(devices.values(), others * 2)
+        }
         hub.start()
         hub.until_spread()
         for device, client in clients.items():

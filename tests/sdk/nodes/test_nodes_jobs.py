@@ -22,6 +22,7 @@ def move(hub, request):
 
 def interrupt(move, path, has_begun):
     """Moves the leader once a job has begun, and waits for its end. Returns the job, and whether it still ran at the move."""
+
     def read():
         answer = move.hub.at(3).registry.request("GET", path)
         assert answer.status == 200, answer
@@ -56,14 +57,19 @@ def test_import_handles_each_line_once(hub, move):
     def attempt(run, count):
         client, uri = container(hub.at(3))
         # A second attempt to create a device fails, and so does the update of a missing one.
-        lines = [{"id": f"{run}-{n}", "importMode": "create" if n % 10 else "update", "tags": {"run": run}} for n in range(count)]
+        lines = [
+            {"id": f"{run}-{n}", "importMode": "create" if n % 10 else "update", "tags": {"run": run}}
+            for n in range(count)
+        ]
         client.upload_blob("devices.txt", "\n".join(map(json.dumps, lines)).encode())
         job_id = create(hub.at(2), type="import", inputBlobContainerUri=uri, outputBlobContainerUri=uri)["jobId"]
         job, is_interrupted = interrupt(move, f"/jobs/{job_id}", lambda job: job["progress"])
         assert (job["status"], job["processedCount"], job["failedCount"]) == ("completed", count, count // 10), job
         assert [error["line"] for error in import_errors(client)] == list(range(1, count, 10))
         exported = export(hub.at(2), client, uri, run)
-        assert sorted(line["id"] for line in exported) == sorted(line["id"] for line in lines if line["importMode"] == "create")
+        assert sorted(line["id"] for line in exported) == sorted(
+            line["id"] for line in lines if line["importMode"] == "create"
+        )
         return is_interrupted
 
     repeat_until_interrupted(move, attempt)
@@ -73,11 +79,21 @@ def test_job_updates_each_twin_once(hub, move):
     def attempt(run, count):
         client, uri = container(hub.at(3))
         import_lines(hub.at(3), [{"id": f"{run}-{n}", "tags": {"run": run}} for n in range(count)])
-        body = {"type": "scheduleUpdateTwin", "queryCondition": f"tags.run = '{run}'", "updateTwin": {"properties": {"desired": {"on": 1}}}}
+        body = {
+            "type": "scheduleUpdateTwin",
+            "queryCondition": f"tags.run = '{run}'",
+            "updateTwin": {"properties": {"desired": {"on": 1}}},
+        }
         assert hub.at(2).registry.request("PUT", f"/jobs/v2/{run}", body).status == 200
-        job, is_interrupted = interrupt(move, f"/jobs/v2/{run}", lambda job: job["deviceJobStatistics"]["succeededCount"])
+        job, is_interrupted = interrupt(
+            move, f"/jobs/v2/{run}", lambda job: job["deviceJobStatistics"]["succeededCount"]
+        )
         statistics = job["deviceJobStatistics"]
-        assert (job["status"], statistics["deviceCount"], statistics["succeededCount"]) == ("completed", count, count), job
+        assert (job["status"], statistics["deviceCount"], statistics["succeededCount"]) == (
+            "completed",
+            count,
+            count,
+        ), job
         desired = [line["properties"]["desired"] for line in export(hub.at(2), client, uri, run)]
         assert [(one["on"], one["$version"]) for one in desired] == [(1, 2)] * count
         return is_interrupted
@@ -89,12 +105,17 @@ def test_import_updates_each_twin_once(hub, move):
     def attempt(run, count):
         client, uri = container(hub.at(3))
         import_lines(hub.at(3), [{"id": f"{run}-{n}", "tags": {"run": run}} for n in range(count)])
-        lines = [{"id": f"{run}-{n}", "importMode": "updateTwin", "tags": {"run": run}, "properties": {"desired": {"on": 1}}} for n in range(count)]
+        lines = [
+            {"id": f"{run}-{n}", "importMode": "updateTwin", "tags": {"run": run}, "properties": {"desired": {"on": 1}}}
+            for n in range(count)
+        ]
         client.upload_blob("devices.txt", "\n".join(map(json.dumps, lines)).encode())
         job_id = create(hub.at(2), type="import", inputBlobContainerUri=uri, outputBlobContainerUri=uri)["jobId"]
         job, is_interrupted = interrupt(move, f"/jobs/{job_id}", lambda job: job["progress"])
         assert (job["status"], job["failedCount"]) == ("completed", 0), job
-        assert [line["properties"]["desired"]["$version"] for line in export(hub.at(2), client, uri, run)] == [2] * count
+        assert [line["properties"]["desired"]["$version"] for line in export(hub.at(2), client, uri, run)] == [
+            2
+        ] * count
         return is_interrupted
 
     repeat_until_interrupted(move, attempt)

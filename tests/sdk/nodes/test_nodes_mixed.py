@@ -56,7 +56,9 @@ def exchange(device, program, service, files, events):
     program.upload(node, CONTENT)
     notification = files.wait_for(f"{device.id}/{node}")
     assert notification["blobSizeInBytes"] == len(CONTENT)
-    with ContainerClient.from_connection_string(service.hub.storage, "ironhub-uploads", connection_verify=service.hub.ca) as uploads:
+    with ContainerClient.from_connection_string(
+        service.hub.storage, "ironhub-uploads", connection_verify=service.hub.ca
+    ) as uploads:
         assert uploads.download_blob(notification["blobName"]).readall() == CONTENT
     return message_id
 
@@ -66,7 +68,10 @@ def test_device_service_and_consumer_use_three_nodes(hub, agent):
     message_ids = []
     for device_node, service_node, consumer_node in PLACES:
         files = Files(hub.at(service_node), agent)
-        with closing(Service(hub.at(service_node))) as service, closing(EventCollector(hub.at(consumer_node))) as events:
+        with (
+            closing(Service(hub.at(service_node))) as service,
+            closing(EventCollector(hub.at(consumer_node))) as events,
+        ):
             for kind, device in devices.items():
                 device = on_node(device, device_node)
                 with closing(kind.open(device, agent)) as program:

@@ -61,7 +61,9 @@ def test_bodies_of_strangers_stay_on_their_node(hub):
     for partition in range(1, 5):
         hub.transfer(partition, 2)
     with ThreadPoolExecutor(8) as pool:
-        assert {answer.status for answer in pool.map(lambda it: it.try_to_register(payload="x" * 60_000), strangers)} == {401}
+        assert {
+            answer.status for answer in pool.map(lambda it: it.try_to_register(payload="x" * 60_000), strangers)
+        } == {401}
     assert 0 < count_sent() - before < 1_000_000
 
 

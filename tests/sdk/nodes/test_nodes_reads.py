@@ -73,15 +73,24 @@ def test_queries_lists_and_counts_include_every_partition(registries):
         created.append(writer.create(f"counted-{number:02}")["deviceId"])
         writer.update_twin(Identity(created[-1]), {"tags": {"counted": True}})
         for reader in registries:
-            assert sorted(row["deviceId"] for row in query(reader, "SELECT deviceId FROM devices WHERE tags.counted = true")) == created
+            assert (
+                sorted(
+                    row["deviceId"] for row in query(reader, "SELECT deviceId FROM devices WHERE tags.counted = true")
+                )
+                == created
+            )
             assert query(reader, "SELECT COUNT() AS n FROM devices WHERE tags.counted = true") == [{"n": len(created)}]
             assert reader.request("GET", "/statistics/devices").json["totalDeviceCount"] == others + len(created)
             assert set(created) <= {device["deviceId"] for device in reader.request("GET", "/devices").json}
 
     found, continuation = [], {}
     for reader in itertools.cycle(registries):
-        page = reader.request("POST", "/devices/query", {"query": "SELECT deviceId FROM devices WHERE tags.counted = true"},
-                              {"x-ms-max-item-count": "2", **continuation})
+        page = reader.request(
+            "POST",
+            "/devices/query",
+            {"query": "SELECT deviceId FROM devices WHERE tags.counted = true"},
+            {"x-ms-max-item-count": "2", **continuation},
+        )
         found += [row["deviceId"] for row in page.json]
         continuation = {"x-ms-continuation": page.headers["x-ms-continuation"]}
         if not page.headers["x-ms-continuation"]:
@@ -121,15 +130,19 @@ async def test_route_is_in_force_at_the_reply(hub, registries, routes):
     devices = [hub.at(number).device(f"routed-{number}-{other}") for number in NUMBERS for other in range(3)]
     clients = [await Mqtt.connect(device) for device in devices]
     for number, writer in take_turns(registries):
-        document = {"routes": [route("all", "DeviceMessages", "events")],
-                    "enrichments": [{"key": "round", "value": str(number), "endpointNames": ["events"]}]}
+        document = {
+            "routes": [route("all", "DeviceMessages", "events")],
+            "enrichments": [{"key": "round", "value": str(number), "endpointNames": ["events"]}],
+        }
         assert writer.request("PUT", "/routing", document).status == 200
         await asyncio.gather(*(client.send_acked(device.topic, "x") for device, client in zip(devices, clients)))
     for client in clients:
         await client.disconnect()
     events = eventhub.read_all(hub)
     for device in devices:
-        assert [event["app"].get("round") for event in eventhub.of_device(events, device.id)] == list(map(str, range(ROUNDS)))
+        assert [event["app"].get("round") for event in eventhub.of_device(events, device.id)] == list(
+            map(str, range(ROUNDS))
+        )
 
 
 def test_setting_is_in_force_at_the_reply(hub, device, registries):
@@ -168,10 +181,15 @@ async def test_endpoint_health_includes_all_partitions_on_every_node(hub, webhoo
         await send(hub.device(f"hooked-{number}"), "x")
 
     def counts():
-        return {(state["backlog"], state["delivered"]) for state in (health(hub.at(number), "hook") for number in NUMBERS)}
+        return {
+            (state["backlog"], state["delivered"]) for state in (health(hub.at(number), "hook") for number in NUMBERS)
+        }
 
     until(lambda: counts() == {(DEVICES, 0)}, lambda: f"the backlog on each node: {counts()}")
-    until(lambda: all("503" in (health(hub.at(number), "hook")["lastKnownError"] or "") for number in NUMBERS), "the error")
+    until(
+        lambda: all("503" in (health(hub.at(number), "hook")["lastKnownError"] or "") for number in NUMBERS),
+        "the error",
+    )
     status[0] = 200
     assert len({event["PartitionId"] for event in server.wait_for(DEVICES)}) == 4
     until(lambda: counts() == {(0, DEVICES)}, lambda: f"the deliveries on each node: {counts()}")
@@ -199,7 +217,9 @@ def test_tls_ticket_of_one_node_works_on_the_others(hub, device, version):
 
 
 def has_old_key(node, name):
-    return any(key["name"] == name and key["old"] for key in json.loads(node.run("key", "list", "--json").stdout)["keys"])
+    return any(
+        key["name"] == name and key["old"] for key in json.loads(node.run("key", "list", "--json").stdout)["keys"]
+    )
 
 
 @pytest.mark.parametrize(("number", "name"), zip(NUMBERS, ("storage", "join-token", "node-ca")))

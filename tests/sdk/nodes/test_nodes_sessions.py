@@ -86,7 +86,10 @@ def assert_connected_once(sessions, events):
     """Checks twins and connection state events. The last message of a device follows all its earlier events."""
     for device, program in sessions.items():
         program.send({"body": b"last", "app": []})
-        until(lambda device=device: b"last" in map(eventhub.body, events.wait_for(device.id, 1)), f"the last message of {device.id}")
+        until(
+            lambda device=device: b"last" in map(eventhub.body, events.wait_for(device.id, 1)),
+            f"the last message of {device.id}",
+        )
         states = [event["app"]["opType"] for event in events.wait_for(device.id, 1) if "opType" in event["app"]]
         assert states == ["deviceConnected"], device.id
         assert device.hub.registry.twin(device)["connectionState"] == "Connected"
@@ -103,8 +106,12 @@ def repeat_during(move, steps):
 
     def until_progress(threads):
         goals = [count + STEPS for count in counts]
-        until(lambda: any(thread.done() for thread in threads) or all(count >= goal for count, goal in zip(counts, goals)),
-              lambda: f"{goals} steps; there are {counts}")
+        until(
+            lambda: (
+                any(thread.done() for thread in threads) or all(count >= goal for count, goal in zip(counts, goals))
+            ),
+            lambda: f"{goals} steps; there are {counts}",
+        )
 
     with ThreadPoolExecutor(len(steps)) as pool:
         threads = [pool.submit(repeat, index) for index in range(len(steps))]
@@ -129,8 +136,13 @@ def test_telemetry_stays_complete_and_in_order(move, connect, events):
         program.send({"body": b"%d" % step, "app": []})
 
     bursting, single = connect(PAHO), connect(AMQP)
-    counts = repeat_during(move, [*(partial(send_burst, program) for program in bursting.values()),
-                                  *(partial(send_one, program) for program in single.values())])
+    counts = repeat_during(
+        move,
+        [
+            *(partial(send_burst, program) for program in bursting.values()),
+            *(partial(send_one, program) for program in single.values()),
+        ],
+    )
     assert_connected_once(bursting | single, events)
     for device, count in zip(bursting | single, counts):
         sent = [b"%d" % number for number in range(count * BURST if device in bursting else count)]
@@ -141,7 +153,9 @@ def test_telemetry_stays_complete_and_in_order(move, connect, events):
 
 def test_reported_patches_are_applied_once(move, connect, events):
     sessions = connect(PAHO) | connect(PYTHON) | connect(AMQP)
-    counts = repeat_during(move, [lambda step, program=program: program.report({"step": step}) for program in sessions.values()])
+    counts = repeat_during(
+        move, [lambda step, program=program: program.report({"step": step}) for program in sessions.values()]
+    )
     for device, count in zip(sessions, counts):
         reported = device.hub.registry.twin(device)["properties"]["reported"]
         assert (reported["step"], reported["$version"]) == (count - 1, count + 1), device.id
@@ -153,13 +167,17 @@ def test_desired_patches_arrive_once_and_in_order(hub, move, connect, events):
     unknown = dict.fromkeys(sessions, 0)
 
     def patch(device, registry, step):
-        answer = registry.request("PATCH", f"/twins/{device.id}", {"properties": {"desired": {f"slot{step % 7}": step}}})
+        answer = registry.request(
+            "PATCH", f"/twins/{device.id}", {"properties": {"desired": {f"slot{step % 7}": step}}}
+        )
         assert answer.status == 200 or (answer.status, move.kind) == (500, "kill"), answer
         unknown[device] += answer.status == 500
 
     for program in sessions.values():
         program.watch()
-    counts = repeat_during(move, [partial(patch, device, hub.at(3).registry.reuse_connections()) for device in sessions])
+    counts = repeat_during(
+        move, [partial(patch, device, hub.at(3).registry.reuse_connections()) for device in sessions]
+    )
     for (device, program), count in zip(sessions.items(), counts):
         desired = device.hub.registry.twin(device)["properties"]["desired"]
         del desired["$metadata"]
@@ -247,5 +265,6 @@ def test_idle_sessions_consumer_and_webhook_have_missed_nothing(hub, idle, event
     assert [event["sequence"] for event in received] == list(range(len(received)))
     # A webhook may get an event again after a move.
     delivered = hook.wait_for(len(received))[: len(received)]
-    assert [(event["SystemProperties"]["connectionDeviceId"], event["Properties"].get("opType")) for event in delivered] == [
-        (event["device"], event["app"].get("opType")) for event in received]
+    assert [
+        (event["SystemProperties"]["connectionDeviceId"], event["Properties"].get("opType")) for event in delivered
+    ] == [(event["device"], event["app"].get("opType")) for event in received]

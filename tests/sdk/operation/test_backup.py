@@ -73,7 +73,9 @@ def read_settings(hub):
 
 def fill(hub, folder):
     """Gives a hub some of everything."""
-    routing.put(hub, {**routing.event_log("alarms"), "routes": [routing.route("all", "DeviceMessages", "events", "alarms")]})
+    routing.put(
+        hub, {**routing.event_log("alarms"), "routes": [routing.route("all", "DeviceMessages", "events", "alarms")]}
+    )
     cli(hub, "consumer-group", "create", "billing")
     cli(hub, "hub", "set", "events.retention_hours=72")
     authority = Certificate(folder, "factory", ca=True)
@@ -92,8 +94,9 @@ def fill(hub, folder):
     return device
 
 
-@pytest.mark.parametrize(("old_kind", "new_kind"), [(OneNodeHub, ThreeNodeHub), (ThreeNodeHub, OneNodeHub)],
-                         ids=["1-to-3", "3-to-1"])
+@pytest.mark.parametrize(
+    ("old_kind", "new_kind"), [(OneNodeHub, ThreeNodeHub), (ThreeNodeHub, OneNodeHub)], ids=["1-to-3", "3-to-1"]
+)
 def test_clients_continue_with_the_restored_hub(hubs, tmp_path, old_kind, new_kind):
     old = hubs(old_kind, "old", *PARTITIONS).start()
     device = fill(old, tmp_path)
@@ -126,7 +129,8 @@ def test_clients_continue_with_the_restored_hub(hubs, tmp_path, old_kind, new_ki
         trust = {"server_verification_cert": ca.read()}
     sensor = IoTHubDeviceClient.create_from_connection_string(device.connection_string, **trust)
     certified = IoTHubDeviceClient.create_from_x509_certificate(
-        X509(str(tmp_path / "certified.pem"), str(tmp_path / "certified.key")), "localhost", "certified", **trust)
+        X509(str(tmp_path / "certified.pem"), str(tmp_path / "certified.key")), "localhost", "certified", **trust
+    )
     received = []
     try:
         sensor.on_message_received = lambda message: received.append(message.data)
@@ -134,8 +138,10 @@ def test_clients_continue_with_the_restored_hub(hubs, tmp_path, old_kind, new_ki
         certified.send_message("certified")
         with contextlib.closing(Service(old)) as service:
             service.send("sensor", "new")
-            assert [row.device_id for row in service.manager.query_iot_hub(
-                {"query": "SELECT * FROM devices WHERE tags.room = '7'"}).items] == ["sensor"]
+            assert [
+                row.device_id
+                for row in service.manager.query_iot_hub({"query": "SELECT * FROM devices WHERE tags.room = '7'"}).items
+            ] == ["sensor"]
         until(lambda: received == [b"waiting", b"new"], lambda: f"both C2D messages, not {received}")
     finally:
         sensor.shutdown()
@@ -174,20 +180,31 @@ def test_no_number_is_issued_twice_when_a_backup_is_restored_twice(hubs, tmp_pat
     hub = hubs(OneNodeHub, "hub", "--hub-partitions", "1").start()
     device = hub.device("sensor")
     module = device.add_module("filter")
-    configuration = {"id": "c", "content": {"deviceContent": {"properties.desired.a": 1}}, "targetCondition": "tags.x = 1"}
+    configuration = {
+        "id": "c",
+        "content": {"deviceContent": {"properties.desired.a": 1}},
+        "targetCondition": "tags.x = 1",
+    }
     assert hub.registry.request("PUT", "/configurations/c", configuration).status == 200
     backup(hub, "create", tmp_path / "hub.backup")
 
     def use(server):
         """Returns numbers that must increase, and texts that must differ."""
         # The backup does not have this endpoint.
-        routing.put(hub, {**routing.webhook_routing(server), "routes": [routing.route("r", "DeviceMessages", "hook", "events")]})
+        routing.put(
+            hub, {**routing.webhook_routing(server), "routes": [routing.route("r", "DeviceMessages", "hook", "events")]}
+        )
         eventhub.send(device, 1)
         [posted] = server.wait_for(1)
         [event] = eventhub.read_all(hub)["0"]
         assert hub.registry.request("POST", "/devices/sensor/messages/deviceBound", "hello").status == 204
         message = hub.registry.request("GET", "/devices/sensor/messages/deviceBound", authorization=device.token())
-        numbers = [posted["SequenceNumber"], event["sequence"], int(event["offset"]), int(message.headers["iothub-sequencenumber"])]
+        numbers = [
+            posted["SequenceNumber"],
+            event["sequence"],
+            int(event["offset"]),
+            int(message.headers["iothub-sequencenumber"]),
+        ]
         changed = hub.registry.request("PUT", "/configurations/c", configuration, {"If-Match": "*"}).json
         texts = [server.requests[0][1]["webhook-id"], changed["etag"]]
         for identity in (device, module):
@@ -314,8 +331,17 @@ def test_a_backup_under_load_has_everything_that_was_acknowledged_before(hubs, t
 def test_a_backup_starts_again_when_the_leader_fails(hubs, tmp_path):
     hub = hubs(ThreeNodeHub, "hub", *PARTITIONS).start()
     container(hub, new_container(hub, "files")).upload_blob("large", bytes(60 << 20))
-    command = [os.environ["IRONHUB_BIN"], "backup", "create", tmp_path / "hub.backup", "--json",
-               "--connection-string", hub.service, "--ca-file", hub.ca]
+    command = [
+        os.environ["IRONHUB_BIN"],
+        "backup",
+        "create",
+        tmp_path / "hub.backup",
+        "--json",
+        "--connection-string",
+        hub.service,
+        "--ca-file",
+        hub.ca,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         until((tmp_path / "hub.backup.partial").exists, "the backup begins")
         process.send_signal(signal.SIGSTOP)
@@ -349,7 +375,7 @@ def test_only_an_intact_backup_replaces_a_stopped_hub(hubs, tmp_path):
     entries = sorted(os.listdir(hub.data))
     for damaged, error in [
         (intact[:middle], "not complete"),
-        (intact[:middle] + bytes([intact[middle] ^ 1]) + intact[middle + 1:], "damaged"),
+        (intact[:middle] + bytes([intact[middle] ^ 1]) + intact[middle + 1 :], "damaged"),
         (b'{"id":"dev1","importMode":"create"}\n', "not a backup"),
     ]:
         (tmp_path / "damaged").write_bytes(damaged)
@@ -367,9 +393,15 @@ def test_backups_in_azure_blob_storage_in_s3_and_in_a_hub(hubs, azurite, s3, mon
     blobs = ContainerClient(f"{azurite}/{ACCOUNT}", "backups", credential={"account_name": ACCOUNT, "account_key": KEY})
     blobs.create_container()
     blobs.upload_blob(old, b"")
-    token = generate_container_sas(ACCOUNT, "backups", account_key=KEY, permission="rwdl",
-                                   expiry=datetime.now(timezone.utc) + timedelta(hours=1))
-    for name, value in {"ACCESS_KEY_ID": "a", "SECRET_ACCESS_KEY": "b", "DEFAULT_REGION": "us-east-1", "ENDPOINT": s3}.items():
+    token = generate_container_sas(
+        ACCOUNT, "backups", account_key=KEY, permission="rwdl", expiry=datetime.now(timezone.utc) + timedelta(hours=1)
+    )
+    for name, value in {
+        "ACCESS_KEY_ID": "a",
+        "SECRET_ACCESS_KEY": "b",
+        "DEFAULT_REGION": "us-east-1",
+        "ENDPOINT": s3,
+    }.items():
         monkeypatch.setenv(f"AWS_{name}", value)
     bucket = boto3.resource("s3", endpoint_url=s3).create_bucket(Bucket="backups")
     bucket.put_object(Key=old, Body=b"")

@@ -19,8 +19,11 @@ pytestmark = pytest.mark.one_node("the tests start hubs of one and of three node
 ONE_PARTITION = ("--hub-partitions", "1")
 
 
-@pytest.mark.parametrize(("place", "flags", "level"), [
-    ("hub", (), 160), ("disk", ("--limits-disk-reserve-bytes", str(100 * MIB)), 228)], ids=["other disk", "disk of the hub"])
+@pytest.mark.parametrize(
+    ("place", "flags", "level"),
+    [("hub", (), 160), ("disk", ("--limits-disk-reserve-bytes", str(100 * MIB)), 228)],
+    ids=["other disk", "disk of the hub"],
+)
 def test_a_backup_leaves_the_space_that_a_hub_needs(small_disk, hubs, place, flags, level):  # noqa: F811
     hub = hubs(OneNodeHub, place, *ONE_PARTITION, *flags).start()
     container(hub, new_container(hub, "files")).upload_blob("noise", os.urandom(8 * MIB))
@@ -38,8 +41,16 @@ def test_a_backup_starts_again_when_the_leader_loses_power(hubs, tmp_path):  # n
     hub = hubs(ChosenNodesHub, "hub", *ONE_PARTITION).start()
     container(hub, new_container(hub, "files")).upload_blob("large", bytes(60 << 20))
     leader = hub.leading()
-    command = [os.environ["IRONHUB_BIN"], "backup", "create", tmp_path / "hub.backup",
-               "--connection-string", hub.at(leader.number % 3 + 1).service, "--ca-file", hub.ca]
+    command = [
+        os.environ["IRONHUB_BIN"],
+        "backup",
+        "create",
+        tmp_path / "hub.backup",
+        "--connection-string",
+        hub.at(leader.number % 3 + 1).service,
+        "--ca-file",
+        hub.ca,
+    ]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         until((tmp_path / "hub.backup.partial").exists, "the backup begins")
         freeze(process)
@@ -58,7 +69,7 @@ def replace_in_backup(content, old, new):
         entry = rest[4:end].replace(old, new)
         checksum = hashlib.sha256(checksum + entry).digest()
         result += rest[:4] + entry + checksum
-        rest = rest[end + 32:]
+        rest = rest[end + 32 :]
     return result
 
 

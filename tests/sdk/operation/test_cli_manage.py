@@ -94,7 +94,10 @@ def test_updates_keep_everything_that_they_do_not_name(hub):
     after = hub.registry.get("leaf").json
     assert after["status"] == "disabled"
     assert after["authentication"]["symmetricKey"] == {**before["authentication"]["symmetricKey"], "secondaryKey": key}
-    assert [run(hub, f"device list --parent {name}").split("\t")[0] for name in ("top", "gateway")] == ["gateway", "leaf"]
+    assert [run(hub, f"device list --parent {name}").split("\t")[0] for name in ("top", "gateway")] == [
+        "gateway",
+        "leaf",
+    ]
     run(hub, "device update leaf --no-parent --if-match", before["etag"], expect=1)
     run(hub, "device update leaf --no-parent --if-match", after["etag"])
     assert run(hub, "device list --parent gateway") == ""
@@ -106,7 +109,9 @@ def test_a_list_in_a_pipe_is_complete(hub):
     listed = [line.split("\t")[0] for line in run(hub, "device list").splitlines()]
     assert listed == sorted(set(listed)) and set(ids) <= set(listed)
     for limit in (300, 1001):
-        assert [device["deviceId"] for device in json.loads(run(hub, "device list --json --limit", limit))] == listed[:limit]
+        assert [device["deviceId"] for device in json.loads(run(hub, "device list --json --limit", limit))] == listed[
+            :limit
+        ]
     pipeline = f"set -o pipefail; {os.environ['IRONHUB_BIN']} device list --json --data-dir {hub.data} | head -1"
     assert subprocess.run(["bash", "-c", pipeline], capture_output=True, check=True).stderr == b""
 

@@ -22,7 +22,9 @@ def answer(hub, text, *arguments):
     terminal, its_end = pty.openpty()
     os.write(terminal, f"{text}\n".encode())
     command = [os.environ["IRONHUB_BIN"], *map(str, arguments), "--data-dir", hub.data]
-    status = subprocess.run(command, stdin=its_end, stdout=subprocess.DEVNULL, stderr=its_end, timeout=LIMIT, check=False).returncode
+    status = subprocess.run(
+        command, stdin=its_end, stdout=subprocess.DEVNULL, stderr=its_end, timeout=LIMIT, check=False
+    ).returncode
     os.write(its_end, b"\0")
     output = b""
     while not output.endswith(b"\0"):
@@ -41,10 +43,14 @@ def test_configuration_removes_what_its_question_names(hub):
     devices = create_fleet(hub, "cool")
     roll_out(hub, "cool", FIRMWARE)
     status, said = answer(hub, "", "configuration", "update", "cool", "--desired", '{"firmware": "5"}')
-    assert status == 1 and "This removes setpoint from 5 devices." in said and "This sets firmware on 5 devices." in said, said
+    assert (
+        status == 1 and "This removes setpoint from 5 devices." in said and "This sets firmware on 5 devices." in said
+    ), said
 
     # The condition is undefined for the two devices that it drops.
-    status, said = answer(hub, "y", "configuration", "update", "cool", "--where", "tags.fleet = 'cool' AND tags.site = 'lyon'")
+    status, said = answer(
+        hub, "y", "configuration", "update", "cool", "--where", "tags.fleet = 'cool' AND tags.site = 'lyon'"
+    )
     assert status == 0 and "This removes firmware, setpoint from 2 devices." in said, said
     until_applied(hub, "cool", 3)
     assert count_desired(hub, devices, "firmware") == 3
@@ -77,10 +83,14 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
     for name in ("sn-1", "sn-2"):
         group.device(name).register()
     server = webhook(lambda number, events: 503)
-    routing.put(hub, {**routing.webhook_routing(server, headers={"Authorization": "a"}), "fallbackRoute": {"isEnabled": False}})
+    routing.put(
+        hub, {**routing.webhook_routing(server, headers={"Authorization": "a"}), "fallbackRoute": {"isEnabled": False}}
+    )
     ironhub(hub, "device", "simulate", "child-1", "--messages", "2", "--interval", "1ms")
     until(lambda: routing.health(hub, "hook")["backlog"] == 2, "the waiting messages")
-    (tmp_path / "devices.txt").write_text('{"id": "gw", "importMode": "delete"}\n{"id": "a"}\n{"id": "b", "importMode": "create"}\n')
+    (tmp_path / "devices.txt").write_text(
+        '{"id": "gw", "importMode": "delete"}\n{"id": "a"}\n{"id": "b", "importMode": "create"}\n'
+    )
     (tmp_path / "routing.json").write_text("{}")
     (tmp_path / "log.json").write_text('{"endpoints": {"eventHubs": [{"name": "hook"}]}}')
     (tmp_path / "groups.json").write_text(ironhub(hub, "enrollment", "group", "show", "sensors", "--keys").stdout)
@@ -88,9 +98,21 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
     ironhub(hub, "storage", "blob", "upload", "images", tmp_path / "routing.json")
 
     def read_state():
-        paths = ["/routing", "/policies", "/settings", "/certificates", "/enrollmentGroups/sensors", "/registrations/sn-1", "/jobs/v2/query",
-                 "/configurations", "/devices/gw", "/devices/gw/modules"]
-        return [hub.registry.request("GET", path).json for path in paths], ironhub(hub, "storage", "blob", "list", "images").stdout
+        paths = [
+            "/routing",
+            "/policies",
+            "/settings",
+            "/certificates",
+            "/enrollmentGroups/sensors",
+            "/registrations/sn-1",
+            "/jobs/v2/query",
+            "/configurations",
+            "/devices/gw",
+            "/devices/gw/modules",
+        ]
+        return [hub.registry.request("GET", path).json for path in paths], ironhub(
+            hub, "storage", "blob", "list", "images"
+        ).stdout
 
     before = read_state()
     for command, effect in [
@@ -114,12 +136,18 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ("policy renew-key service --key primary", "the primary key of the policy service"),
         ("policy create registryReadWrite --rights RegistryRead --replace", "lose RegistryWrite."),
         ("route delete r", "acknowledged and dropped"),
-        (f"route set {tmp_path}/routing.json", "hook with 2 waiting messages. This deletes, disables or changes 1 route."),
+        (
+            f"route set {tmp_path}/routing.json",
+            "hook with 2 waiting messages. This deletes, disables or changes 1 route.",
+        ),
         ("endpoint delete hook", "hook with 2 waiting messages"),
         ("endpoint create event-log hook --replace", "the type of the endpoint hook, with 2 waiting messages"),
         (f"route set {tmp_path}/log.json", "the type of the endpoint hook, with 2 waiting messages"),
         ("route create r --endpoint hook --condition false --replace", "acknowledged and dropped"),
-        ("endpoint create webhook hook --url https://example.test --replace", "its secret. A server that checks this refuses 2 waiting messages"),
+        (
+            "endpoint create webhook hook --url https://example.test --replace",
+            "its secret. A server that checks this refuses 2 waiting messages",
+        ),
         (f"endpoint create webhook hook --url https://example.test --replace --secret {new_key()}", "loses its header"),
         ("job create method reboot --where deviceId='gw'", "This calls reboot on 1 device."),
         ('configuration create new --where deviceId="gw" --desired {"a":{"b":1}}', "This sets a.b on 1 device."),
@@ -141,7 +169,12 @@ def test_devices_behind_a_gateway_count_on_all_levels_and_once(hub):
     ironhub(hub, "device", "create", "hall", "--edge", "--parent", "plant")
     for name in ("press-1", "press-2"):
         ironhub(hub, "device", "create", name, "--parent", "hall")
-    for command in ("device delete plant", "device disable plant hall", "module delete plant $edgeHub", "module renew-key plant $edgeHub"):
+    for command in (
+        "device delete plant",
+        "device disable plant hall",
+        "module delete plant $edgeHub",
+        "module renew-key plant $edgeHub",
+    ):
         expect_question(hub, command, "cuts off 3 devices")
 
 
@@ -163,12 +196,15 @@ def test_priority_of_a_base_deployment_changes_only_with_consent(hub):
     expect_question(hub, "configuration update base --priority 7", "This can replace the modules of 5 devices.")
 
 
-@pytest.mark.parametrize(("command", "effect", "refusal"), [
-    ("registration delete {device}", "neither connect nor register", 409202),
-    ("registration delete {device} --with-device", "it counts as new", None),
-    ("certificate revoke {device}", "This revokes 1 certificate", None),
-    ("group update {group} --issue-certificates=false", "request a certificate can no longer register", 400210),
-])
+@pytest.mark.parametrize(
+    ("command", "effect", "refusal"),
+    [
+        ("registration delete {device}", "neither connect nor register", 409202),
+        ("registration delete {device} --with-device", "it counts as new", None),
+        ("certificate revoke {device}", "This revokes 1 certificate", None),
+        ("group update {group} --issue-certificates=false", "request a certificate can no longer register", 400210),
+    ],
+)
 def test_question_says_whether_a_device_gets_its_next_certificate(hub, tmp_path, command, effect, refusal):
     group = Enrollment(hub, group=True, credentialPolicyName="default")
     device = group.device()
@@ -199,9 +235,16 @@ def test_scripts_and_missing_resources_get_no_question(hub):
 def test_commands_end_quietly_if_nobody_reads_their_messages(hub):
     reader, writer = os.pipe()
     os.close(reader)
-    for command, status in [("device create piped", 0), ("device disable piped", 0), ("device show nobody", 1), ("cluster status", 0)]:
+    for command, status in [
+        ("device create piped", 0),
+        ("device disable piped", 0),
+        ("device show nobody", 1),
+        ("cluster status", 0),
+    ]:
         arguments = [os.environ["IRONHUB_BIN"], *command.split(), "--data-dir", hub.data]
-        assert subprocess.run(arguments, stdout=writer, stderr=writer, timeout=LIMIT, check=False).returncode == status, command
+        assert (
+            subprocess.run(arguments, stdout=writer, stderr=writer, timeout=LIMIT, check=False).returncode == status
+        ), command
     os.close(writer)
 
 
@@ -213,7 +256,9 @@ def test_log_of_a_device_has_its_refused_registration(hub):
     [entry] = json.loads(result.stdout)
     assert entry["event"] == "registration_refused" and f'"{group.id}" is disabled' in entry["message"], entry
     assert "no client has used" not in result.stderr
-    assert [line.split("\t")[1] for line in ironhub(hub, "enrollment", "log", "--group", group.id).stdout.splitlines()] == ["sn-004"]
+    assert [
+        line.split("\t")[1] for line in ironhub(hub, "enrollment", "log", "--group", group.id).stdout.splitlines()
+    ] == ["sn-004"]
     ironhub(hub, "enrollment", "group", "enable", group.id)
     device.register()
     assert json.loads(ironhub(hub, "device", "log", "sn-004", "--json").stdout) == []

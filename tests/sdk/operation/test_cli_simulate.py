@@ -22,9 +22,14 @@ class Simulation:
     def __init__(self, hub, *arguments):
         self.lines = []
         self.process = subprocess.Popen(
-            [os.environ["IRONHUB_BIN"], "device", "simulate", "--json", *arguments], cwd=hub.data.parent,
-            env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)}, stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+            [os.environ["IRONHUB_BIN"], "device", "simulate", "--json", *arguments],
+            cwd=hub.data.parent,
+            env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
         self.reader = threading.Thread(target=self.read, daemon=True)
         self.reader.start()
 
@@ -84,8 +89,22 @@ def feedback(hub, agent):
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_telemetry_arrives_with_all_properties(hub, events, simulate, protocol):
     running = simulate(
-        "--count", "2", "--prefix", f"{protocol}-", "--create", "--protocol", protocol, "--messages", "3",
-        "--interval", "20ms", "--property", "room=kitchen & more", "--body", '{"of":"{device}","n":{number}}')
+        "--count",
+        "2",
+        "--prefix",
+        f"{protocol}-",
+        "--create",
+        "--protocol",
+        protocol,
+        "--messages",
+        "3",
+        "--interval",
+        "20ms",
+        "--property",
+        "room=kitchen & more",
+        "--body",
+        '{"of":"{device}","n":{number}}',
+    )
     summary = running.wait_for_end()
     expected = {"devices": 2, "telemetryStored": 6, "telemetryNotTaken": 0, "telemetryUnanswered": 0, "connections": 2}
     assert expected.items() <= summary.items()
@@ -103,8 +122,9 @@ def test_telemetry_arrives_with_all_properties(hub, events, simulate, protocol):
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_largest_message_arrives(hub, events, simulate, protocol):
     device_id = f"{protocol}-large"
-    running = simulate(device_id, "--create", "--protocol", protocol, "--messages", "2", "--size", "261120",
-                       "--interval", "1ms")
+    running = simulate(
+        device_id, "--create", "--protocol", protocol, "--messages", "2", "--size", "261120", "--interval", "1ms"
+    )
     assert running.wait_for_end()["telemetryStored"] == 2
     for event in events.wait_for(device_id, 2):
         assert eventhub.body(event) == b"x" * 261120

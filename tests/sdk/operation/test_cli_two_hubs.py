@@ -34,8 +34,16 @@ def other(tmp_path_factory):
     """A hub with the same host name on other ports."""
     root = tmp_path_factory.mktemp("other")
     (root / "hub.toml").write_text('[events]\nretention_hours = "2d"\n[limits]\nhandshake_seconds = "1m"\n')
-    process = HubProcess(root / "data", root / "hub.log", *LISTENERS, "--config", root / "hub.toml",
-                         "--c2d-default-ttl-seconds", "2h", env={"IRONHUB_FEEDBACK_LOCK_SECONDS": "1m30s"})
+    process = HubProcess(
+        root / "data",
+        root / "hub.log",
+        *LISTENERS,
+        "--config",
+        root / "hub.toml",
+        "--c2d-default-ttl-seconds",
+        "2h",
+        env={"IRONHUB_FEEDBACK_LOCK_SECONDS": "1m30s"},
+    )
     start(process)
     files = HubFiles()
     files.data = process.data
@@ -46,11 +54,23 @@ def other(tmp_path_factory):
 @pytest.fixture
 def run(hub, tmp_path):
     """Runs a command with the variables of `hub`, or with those that are given."""
-    of_hub = {**hub.settings, "IRONHUB_DATA_DIR": str(hub.data), "IRONHUB_CA_FILE": hub.ca, "IRONHUB_ADMIN": "127.0.0.1:9600"}
+    of_hub = {
+        **hub.settings,
+        "IRONHUB_DATA_DIR": str(hub.data),
+        "IRONHUB_CA_FILE": hub.ca,
+        "IRONHUB_ADMIN": "127.0.0.1:9600",
+    }
 
     def command(line, variables=of_hub, expect=0):
-        result = subprocess.run([os.environ["IRONHUB_BIN"], *line.split()], capture_output=True, text=True, check=False,
-                                timeout=120, cwd=tmp_path, env={"HOME": str(tmp_path), **variables})
+        result = subprocess.run(
+            [os.environ["IRONHUB_BIN"], *line.split()],
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=120,
+            cwd=tmp_path,
+            env={"HOME": str(tmp_path), **variables},
+        )
         assert result.returncode == expect, (line, result.stderr)
         return result.stdout + result.stderr
 
@@ -118,8 +138,14 @@ def test_an_empty_variable_does_not_select_a_profile(other, run):
     assert "options follow the command" in run("--profile first device list", expect=2)
 
 
-@pytest.mark.parametrize("command", [
-    "endpoint create webhook twice --url https://example.test/", "route create twice", "policy create twice --rights RegistryRead"])
+@pytest.mark.parametrize(
+    "command",
+    [
+        "endpoint create webhook twice --url https://example.test/",
+        "route create twice",
+        "policy create twice --rights RegistryRead",
+    ],
+)
 def test_create_replaces_only_on_request(other, run, command):
     line = f"{command} --data-dir {other.data}"
     assert "replaced" not in run(line)
@@ -167,7 +193,10 @@ def test_settings_accept_durations_in_flags_variables_files_and_commands(other, 
 
 
 def test_completion_and_manual_cover_all_commands(run, tmp_path):
-    script = run("completion bash") + '\nCOMP_WORDS=(ironhub device dis); COMP_CWORD=2; _ironhub ironhub dis device; echo "$COMPREPLY"'
+    script = (
+        run("completion bash")
+        + '\nCOMP_WORDS=(ironhub device dis); COMP_CWORD=2; _ironhub ironhub dis device; echo "$COMPREPLY"'
+    )
     assert subprocess.run(["bash"], input=script, capture_output=True, text=True, check=True).stdout == "disable\n"
     run("man pages")
     assert "IRONHUB_DATA_DIR" in (tmp_path / "pages/ironhub-serve.1").read_text()

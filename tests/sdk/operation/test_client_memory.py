@@ -13,8 +13,7 @@ import pytest
 import sas
 from adapters import GatewayHub, Stream, metric, policy_metadata, proto
 from mqtt import Mqtt, packet, text
-from raw_amqp import TRANSFER, Amqp
-from raw_codec import UInt, performative
+from raw_amqp import Amqp
 from raw_device import Cbs
 from raw_http2 import DATA, END_STREAM, Http2
 from raw_websocket import WebSocket
@@ -130,8 +129,10 @@ async def test_mqtt(hub, device, websocket):
 
 def h1_request(path, token):
     """Returns the largest request of a device, without its last byte."""
-    yield (f"POST {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {token}\r\nContent-Length: 1000001\r\n"
-           "Content-Type: application/vnd.microsoft.iothub.json\r\n\r\n").encode()
+    yield (
+        f"POST {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {token}\r\nContent-Length: 1000001\r\n"
+        "Content-Type: application/vnd.microsoft.iothub.json\r\n\r\n"
+    ).encode()
     yield b"x" * 1_000_000
 
 
@@ -180,8 +181,13 @@ async def test_http2_responses(hub, device):
         await asyncio.sleep(0.4 * next(numbers))
         client = await Http2.open(hub, window=0)
         for _ in range(8):
-            stream = client.request("POST", "/devices/query?api-version=2021-04-12", ends=False, authorization=token,
-                                    content_type="application/json")
+            stream = client.request(
+                "POST",
+                "/devices/query?api-version=2021-04-12",
+                ends=False,
+                authorization=token,
+                content_type="application/json",
+            )
             client.frame(DATA, END_STREAM, stream, json.dumps({"query": "SELECT * FROM devices"}).encode())
         await client.closed.wait()
 

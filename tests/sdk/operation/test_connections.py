@@ -111,8 +111,10 @@ V2 = b"\r\n\r\n\0\r\nQUIT\n"
 HEADERS = {
     "version 1": (b"PROXY TCP4 203.0.113.7 192.0.2.1 52953 8883\r\n", "203.0.113.7:52953"),
     "version 1, IPv6": (b"PROXY TCP6 2001:db8::7 2001:db8::1 52953 8883\r\n", "[2001:db8::7]:52953"),
-    "version 2": (V2 + bytes([0x21, 0x11, 0, 12, 203, 0, 113, 8, 192, 0, 2, 1]) + struct.pack(">HH", 52953, 8883),
-                  "203.0.113.8:52953"),
+    "version 2": (
+        V2 + bytes([0x21, 0x11, 0, 12, 203, 0, 113, 8, 192, 0, 2, 1]) + struct.pack(">HH", 52953, 8883),
+        "203.0.113.8:52953",
+    ),
     "version 2, LOCAL": (V2 + bytes([0x20, 0, 0, 0]), "127.0.0.2:"),
 }
 
@@ -154,5 +156,10 @@ async def test_clients_beside_a_proxy_on_the_same_machine_need_no_header(new_hub
     client = Mqtt(*await behind_balancer(hub, header, source="127.0.0.1"))
     client.send_connect(device.id, device.user, device.token())
     assert await client.return_code() == 0
-    until(lambda: any(entry["address"] in address for entry in hub.registry.request("GET", f"/devices/{device.id}/log").json["entries"]),
-          f"{address} in the device log")
+    until(
+        lambda: any(
+            entry["address"] in address
+            for entry in hub.registry.request("GET", f"/devices/{device.id}/log").json["entries"]
+        ),
+        f"{address} in the device log",
+    )

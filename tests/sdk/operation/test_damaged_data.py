@@ -23,8 +23,11 @@ def test_hub_without_its_system_partition_says_what_to_do(tmp_path, divisor):
         until(lambda: "partition 0 has stopped on this node" in hub.admin("/health/ready")[1], hub.tail)
         assert hub.admin("/health/ready")[0] == 503 and hub.alive()
         status = subprocess.run(
-            [os.environ["IRONHUB_BIN"], "cluster", "status", "--data-dir", hub.data], capture_output=True, text=True,
-            check=False)
+            [os.environ["IRONHUB_BIN"], "cluster", "status", "--data-dir", hub.data],
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         assert status.returncode == 1 and "restore the data directory from a backup" in status.stderr, status
         assert "restore the data directory from a backup" in hub.log.read_text()
         kept = hub.data / "state.damaged-1"

@@ -56,7 +56,9 @@ def levels(hub, *arguments):
 def test_the_log_level_changes_on_all_nodes_and_returns(hub):
     before = levels(hub)
     assert "not a log level" in cli(hub, "log-level", "verbose", expect=1).stderr
-    assert levels(hub, "ironhub::frontends::mqtt=debug", "--keep") == {f"{it},ironhub::frontends::mqtt=debug" for it in before}
+    assert levels(hub, "ironhub::frontends::mqtt=debug", "--keep") == {
+        f"{it},ironhub::frontends::mqtt=debug" for it in before
+    }
     mosquitto(hub.device("loud"))
     assert levels(hub, "--reset") == before
     mosquitto(hub.device("quiet"))
@@ -78,7 +80,11 @@ def test_follow_prints_new_entries_and_the_hub_warns(hub, device, tmp_path):
         finally:
             follower.terminate()
             follower.wait(LIMIT)
-    assert [json.loads(line)["cause"] for line in output.read_text().splitlines()] == ["wrong_key", "connected", "qos_2"]
+    assert [json.loads(line)["cause"] for line in output.read_text().splitlines()] == [
+        "wrong_key",
+        "connected",
+        "qos_2",
+    ]
     assert any("WARN" in line and "wrong key" in line and device.id in line for line in hub.tail(5000).splitlines())
 
 
@@ -86,8 +92,13 @@ def test_events_are_filtered_by_device_words_and_endpoint(hub):
     cli(hub, "endpoint", "create", "event-log", "alarms")
     cli(hub, "route", "create", "hot", "--condition", "level = 'high'", "--endpoint", "alarms")
     one, other = hub.device("one"), hub.device("other")
-    for device, body, properties in [(other, "Boiler cold", ""), (one, "pump warm", ""), (one, "Boiler cold", ""),
-                                     (one, "Boiler warm", "room=cellar"), (one, "fire", "level=high")]:
+    for device, body, properties in [
+        (other, "Boiler cold", ""),
+        (one, "pump warm", ""),
+        (one, "Boiler cold", ""),
+        (one, "Boiler warm", "room=cellar"),
+        (one, "fire", "level=high"),
+    ]:
         mosquitto(device, body=body, t=device.topic + properties)
     for arguments, expected in [
         (["--device", "other"], ("other", "Boiler cold")),

@@ -27,8 +27,11 @@ def small_disk(tmp_path):
     place = tmp_path / "disk"
     place.mkdir()
     mounted = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", f"size={SIZE}", "ironhub-test", place], capture_output=True, text=True,
-        check=False)
+        ["mount", "-t", "tmpfs", "-o", f"size={SIZE}", "ironhub-test", place],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if mounted.returncode != 0:
         pytest.skip(f"no permission to mount a file system: {mounted.stderr.strip()}")
     yield place
@@ -98,7 +101,10 @@ def test_only_the_heavy_sender_is_slowed_down(new_hub, small_disk):
     fill(small_disk, leave=80 * MIB)
     probe_device = hub.device("probe")
     probe = HttpsDevice(probe_device)
-    until(lambda: probe.request("POST", "/messages/events", body(0))[0] == 429, "the hub notices that little space is left")
+    until(
+        lambda: probe.request("POST", "/messages/events", body(0))[0] == 429,
+        "the hub notices that little space is left",
+    )
     probe_device.until_logged("throttled", "https")
     asyncio.run(check_slowdown(flooder, bystander, small_disk))
     assert numbers(hub, flooder) == [999, *range(24)]

@@ -54,8 +54,15 @@ def test_health_follows_the_life_of_a_node(new_hub):
 
 def test_a_node_that_waits_for_others_says_so(new_hub, systemd, tmp_path):
     (tmp_path / "token").write_text("token-" * 8)
-    hub = new_hub("--advertise", "127.0.0.1", "--join", "127.0.0.2:7401", "--join-token-file", tmp_path / "token",
-                  env={"NOTIFY_SOCKET": systemd.getsockname()}).start(wait=False)
+    hub = new_hub(
+        "--advertise",
+        "127.0.0.1",
+        "--join",
+        "127.0.0.2:7401",
+        "--join-token-file",
+        tmp_path / "token",
+        env={"NOTIFY_SOCKET": systemd.getsockname()},
+    ).start(wait=False)
     reason = "the node has not joined its hub yet"
     assert receive(systemd) == f"STATUS=not ready: {reason}"
     waiting = health(hub, "--json")
@@ -63,7 +70,11 @@ def test_a_node_that_waits_for_others_says_so(new_hub, systemd, tmp_path):
     assert json.loads(waiting.stdout) == {"status": "not ready", "reasons": [reason]}
 
 
-@pytest.mark.parametrize("sent", [b"", b"GET /health/live HTTP/1.1\r\n", b"GET /cluster HTTP/1.1\r\nHost: hub\r\n\r\n"], ids=["silent", "half", "idle"])
+@pytest.mark.parametrize(
+    "sent",
+    [b"", b"GET /health/live HTTP/1.1\r\n", b"GET /cluster HTTP/1.1\r\nHost: hub\r\n\r\n"],
+    ids=["silent", "half", "idle"],
+)
 def test_probes_pass_a_flood_of_the_admin_listener(new_hub, sent):
     hub = new_hub().start()
     for addresses in ([f"127.0.1.{number}" for number in range(1, 101)], ["127.0.0.1"] * 40):

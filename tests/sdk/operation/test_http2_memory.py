@@ -5,7 +5,19 @@ import asyncio
 import pytest
 
 from adapters import metric
-from raw_http2 import CONTINUATION, DATA, END_HEADERS, END_STREAM, HEADERS, PING, RST_STREAM, SETTINGS, Http2, field, frame
+from raw_http2 import (
+    CONTINUATION,
+    DATA,
+    END_HEADERS,
+    END_STREAM,
+    HEADERS,
+    PING,
+    RST_STREAM,
+    SETTINGS,
+    Http2,
+    field,
+    frame,
+)
 from test_memory import GROWTH_MAX, MB, SENT_MAX, MeasuredHub, resident
 
 pytestmark = pytest.mark.usefixtures("one_process")
@@ -62,8 +74,9 @@ def trailers(client, _device):
     client.frame(HEADERS, END_HEADERS | END_STREAM, client.stream, field("x", HEADER))
 
 
-@pytest.mark.parametrize("step", [
-    unfinished_headers, reset_headers, reset_messages, surplus_requests, trailers, pings, settings])
+@pytest.mark.parametrize(
+    "step", [unfinished_headers, reset_headers, reset_messages, surplus_requests, trailers, pings, settings]
+)
 async def test_flood(hub, device, step):
     client = await Http2.open(hub, reads=step not in (pings, settings))
     accepted = metric("ironhub.d2c.accepted.total")
@@ -79,5 +92,7 @@ async def test_flood(hub, device, step):
     grown = max(grown, resident(hub) - before)
     client.abort()
     stored = int(metric("ironhub.d2c.accepted.total") - accepted) * MESSAGE
-    assert grown - min(stored, MEMTABLES) < GROWTH_MAX, f"after {client.sent // MB} MB, of which {stored // MB} MB were stored"
+    assert grown - min(stored, MEMTABLES) < GROWTH_MAX, (
+        f"after {client.sent // MB} MB, of which {stored // MB} MB were stored"
+    )
     assert hub.registry.get(device.id).status == 200

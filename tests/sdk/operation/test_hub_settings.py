@@ -33,28 +33,45 @@ def keys(document, prefix=""):
 
 
 def test_settings_are_shown_changed_and_applied(new_hub, tmp_path):
-    hub = new_hub("--hub-partitions", "4", "--events-retention-hours", "48", "--events-consumer-groups", "first").start()
+    hub = new_hub(
+        "--hub-partitions", "4", "--events-retention-hours", "48", "--events-consumer-groups", "first"
+    ).start()
     settings = shown(hub)
-    assert (settings["hostname"], settings["hub.partitions"], settings["events.retention_hours"]) == ("localhost", "4", "48")
+    assert (settings["hostname"], settings["hub.partitions"], settings["events.retention_hours"]) == (
+        "localhost",
+        "4",
+        "48",
+    )
     document = json.loads(ironhub(hub, "hub", "show", "--json"))
     assert set(keys(document)) == set(settings)
     assert document["events"] == {"retention_hours": 48, "retention_bytes": None}
 
     assert put(hub, "c2d.max_delivery_count=20", "query.indexed_tags=floor,place.building").splitlines() == [
-        "c2d.max_delivery_count=20", "query.indexed_tags=floor,place.building"]
+        "c2d.max_delivery_count=20",
+        "query.indexed_tags=floor,place.building",
+    ]
     assert put(hub, "c2d.max_delivery_count=20") == ""
     assert put(hub, "c2d.max_delivery_count=default") == "c2d.max_delivery_count=10\n"
 
     # The same file can configure a node.
     file = tmp_path / "ironhub.toml"
-    file.write_text("workers = 2\nhostname = 'localhost'\n[listen]\nmqtt = 'off'\n[upload]\nkey = 'secret'\nnotifications = false\n"
-                    "[events]\nretention_hours = 72\nconsumer_groups = ['first', 'second']\n")
-    assert ironhub(hub, "hub", "apply", str(file)).splitlines() == ["events.retention_hours=72", "upload.notifications=false"]
+    file.write_text(
+        "workers = 2\nhostname = 'localhost'\n[listen]\nmqtt = 'off'\n[upload]\nkey = 'secret'\nnotifications = false\n"
+        "[events]\nretention_hours = 72\nconsumer_groups = ['first', 'second']\n"
+    )
+    assert ironhub(hub, "hub", "apply", str(file)).splitlines() == [
+        "events.retention_hours=72",
+        "upload.notifications=false",
+    ]
     assert ironhub(hub, "hub", "apply", str(file)) == ""
     groups = [line.split("\t")[0] for line in ironhub(hub, "consumer-group", "list").splitlines()]
     assert groups == ["$Default", "first", "second"]
-    assert shown(hub) == {**settings, "events.retention_hours": "72", "upload.notifications": "false",
-                          "query.indexed_tags": "floor,place.building"}
+    assert shown(hub) == {
+        **settings,
+        "events.retention_hours": "72",
+        "upload.notifications": "false",
+        "query.indexed_tags": "floor,place.building",
+    }
 
     for setting, reason in {
         "events.retention_hour=1": "did you mean events.retention_hours?",
@@ -80,7 +97,11 @@ def test_conditional_changes_need_the_current_etag(new_hub):
     changed = hub.registry.request("PATCH", "/settings", change, if_match)
     assert changed.status == 200 and changed.headers["ETag"] != first.headers["ETag"]
     assert changed.json == {**first.json, "c2d": {**first.json["c2d"], "max_delivery_count": 5}}
-    error(hub.registry.request("PATCH", "/settings", {"c2d": {"max_delivery_count": 6}}, if_match), 412, "PreconditionFailed")
+    error(
+        hub.registry.request("PATCH", "/settings", {"c2d": {"max_delivery_count": 6}}, if_match),
+        412,
+        "PreconditionFailed",
+    )
 
 
 async def test_changes_take_effect_without_a_restart(new_hub):
@@ -92,7 +113,13 @@ async def test_changes_take_effect_without_a_restart(new_hub):
     hub.registry.update_twin(Identity(device.id), {"tags": {"floor": 3}})
     assert partition(hub)["beginning_sequence_number"] == 0
 
-    put(hub, "events.retention_bytes=1048576", "query.indexed_tags=floor", "limits.profile=classic", "c2d.max_delivery_count=1")
+    put(
+        hub,
+        "events.retention_bytes=1048576",
+        "query.indexed_tags=floor",
+        "limits.profile=classic",
+        "c2d.max_delivery_count=1",
+    )
     changed = time.monotonic()
     until(lambda: partition(hub)["beginning_sequence_number"] > 0, "the deletion of old events", limit=IN_FORCE + 8)
     until(lambda: 'paths=["floor"]' in hub.tail(5000), "the new index", limit=IN_FORCE + 8)
@@ -117,12 +144,25 @@ def test_stored_settings_win_over_the_options_of_a_restarted_node(new_hub):
     before = shown(hub)
     hub.kill()
     hub.stop()
-    other = new_hub("--hub-partitions", "8", "--events-retention-hours", "24", "--limits-profile", "classic",
-                    "--events-consumer-groups", "late", data=hub.data).start()
+    other = new_hub(
+        "--hub-partitions",
+        "8",
+        "--events-retention-hours",
+        "24",
+        "--limits-profile",
+        "classic",
+        "--events-consumer-groups",
+        "late",
+        data=hub.data,
+    ).start()
     assert shown(other) == before
     warnings = [line for line in other.log.read_text().splitlines() if "WARN" in line and "ironhub" in line]
-    for expected in ("events.retention_hours is 72 in this hub, not 24 as", "ironhub hub set events.retention_hours=24",
-                     "hub.partitions is 4 in this hub, not 8 as", "ironhub consumer-group create late"):
+    for expected in (
+        "events.retention_hours is 72 in this hub, not 24 as",
+        "ironhub hub set events.retention_hours=24",
+        "hub.partitions is 4 in this hub, not 8 as",
+        "ironhub consumer-group create late",
+    ):
         assert sum(expected in line for line in warnings) == 1, f"{expected}: {warnings}"
     # Options with the value of the hub, and settings without an option, cause no warning.
     assert not any("limits.profile" in line or "upload.notifications" in line for line in warnings), warnings

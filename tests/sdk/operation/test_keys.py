@@ -21,7 +21,8 @@ def keys(hub):
 def sends(device, authorities):
     """Whether the Python SDK can send a message if it trusts these certificates."""
     client = IoTHubDeviceClient.create_from_connection_string(
-        device.connection_string, server_verification_cert=authorities, connection_retry=False)
+        device.connection_string, server_verification_cert=authorities, connection_retry=False
+    )
     try:
         client.send_message("x")
         return True
@@ -106,7 +107,11 @@ def test_storage_key_does_not_end_unnoticed_while_twins_have_its_urls(new_hub):
 
     def roll_out(name):
         url = cli(hub, "storage", "sas", "--container", "firmware", "--blob", "image").strip()
-        body = {"id": name, "targetCondition": "*", "content": {"deviceContent": {"properties.desired.firmware": {"url": url}}}}
+        body = {
+            "id": name,
+            "targetCondition": "*",
+            "content": {"deviceContent": {"properties.desired.firmware": {"url": url}}},
+        }
         assert hub.registry.request("PUT", f"/configurations/{name}", body).status == 200
 
     roll_out("first")

@@ -22,7 +22,8 @@ from waiting import LIMIT, until
 def run(*arguments, expect, cwd):
     """Runs the program until it exits by itself. Returns its output."""
     process = subprocess.run(
-        [os.environ["IRONHUB_BIN"], *arguments], capture_output=True, text=True, timeout=LIMIT, cwd=cwd, check=False)
+        [os.environ["IRONHUB_BIN"], *arguments], capture_output=True, text=True, timeout=LIMIT, cwd=cwd, check=False
+    )
     output = process.stdout + process.stderr
     assert (process.returncode == 0) == (expect == 0), f"{arguments} ended with {process.returncode}:\n{output}"
     if expect:
@@ -70,8 +71,9 @@ def test_sigterm_processes_received_messages_and_exits_with_0(new_hub):
         number = 0
         while not client.closed.is_set():
             future = client.publish(device.topic, f"{number}")
-            done, _ = await asyncio.wait({future, asyncio.create_task(client.closed.wait())},
-                                         return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(
+                {future, asyncio.create_task(client.closed.wait())}, return_when=asyncio.FIRST_COMPLETED
+            )
             if future in done and future.exception() is None:
                 acked.append(number)
             number += 1
@@ -156,8 +158,16 @@ def test_port_0_and_off_are_written_to_listeners_json(new_hub):
 def test_version_and_help_are_printed(tmp_path):
     assert "ironhub" in run("--version", expect=0, cwd=tmp_path)
     output = run("serve", "--help", expect=0, cwd=tmp_path)
-    for flag in ("--config", "--data-dir", "--hostname", "--mqtt-listen", "--mqtts-listen", "--amqps-listen",
-                 "--https-listen", "--admin-listen"):
+    for flag in (
+        "--config",
+        "--data-dir",
+        "--hostname",
+        "--mqtt-listen",
+        "--mqtts-listen",
+        "--amqps-listen",
+        "--https-listen",
+        "--admin-listen",
+    ):
         assert flag in output
 
 

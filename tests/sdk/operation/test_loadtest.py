@@ -19,14 +19,25 @@ PROGRAM = os.environ.get("IRONHUB_LOADTEST") or Path(os.environ["IRONHUB_BIN"]).
 SECRET = "0123456789abcdef" * 2
 SESSIONS = ["mqtt", "mqtt-ws", "amqp", "amqp-ws"]
 PROTOCOLS = {
-    "telemetry": [*SESSIONS, "https"], "c2d": [*SESSIONS, "https"], "reconnect": [*SESSIONS, "https"],
-    "twin-read": SESSIONS, "twin-reported": SESSIONS, "twin-desired": SESSIONS, "methods": SESSIONS, "uploads": ["https"],
+    "telemetry": [*SESSIONS, "https"],
+    "c2d": [*SESSIONS, "https"],
+    "reconnect": [*SESSIONS, "https"],
+    "twin-read": SESSIONS,
+    "twin-reported": SESSIONS,
+    "twin-desired": SESSIONS,
+    "methods": SESSIONS,
+    "uploads": ["https"],
 }
 
 
 def loadtest(*arguments, secret=SECRET):
-    return subprocess.run([PROGRAM, *map(str, arguments)], capture_output=True, text=True, timeout=600,
-                          env={**os.environ, "IRONHUB_LOADTEST_SECRET": secret})
+    return subprocess.run(
+        [PROGRAM, *map(str, arguments)],
+        capture_output=True,
+        text=True,
+        timeout=600,
+        env={**os.environ, "IRONHUB_LOADTEST_SECRET": secret},
+    )
 
 
 def measure(*arguments, status=0):
@@ -34,7 +45,9 @@ def measure(*arguments, status=0):
     done = loadtest(*arguments, "--json", "--warmup", 0)
     assert done.stdout, done.stderr
     results = json.loads(done.stdout)
-    errors = {load["load"]["name"]: load["errors"] for run in results["runs"] for load in run["loads"] if load["errors"]}
+    errors = {
+        load["load"]["name"]: load["errors"] for run in results["runs"] for load in run["loads"] if load["errors"]
+    }
     assert done.returncode == status, json.dumps(errors)
     return results
 
@@ -46,8 +59,12 @@ def access(hub, prefix):
 def scenario_file(tmp_path, loads, commands=()):
     tables = [("load", keys) for keys in loads] + [("command", keys) for keys in commands]
     path = tmp_path / "scenario.toml"
-    path.write_text("".join(f"[[{name}]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in keys.items())
-                            for name, keys in tables))
+    path.write_text(
+        "".join(
+            f"[[{name}]]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in keys.items())
+            for name, keys in tables
+        )
+    )
     return path
 
 
@@ -55,7 +72,9 @@ def scenario_file(tmp_path, loads, commands=()):
 def running_agent(hub, threads):
     """Yields the address and the process id of an agent."""
     command = [PROGRAM, "agent", "--listen", "127.0.0.1:0", "--threads", str(threads), *access(hub, "agents-")]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env={"IRONHUB_LOADTEST_SECRET": SECRET}) as process:
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, text=True, env={"IRONHUB_LOADTEST_SECRET": SECRET}
+    ) as process:
         try:
             yield process.stdout.readline().split()[-1], process.pid
         finally:
@@ -64,8 +83,12 @@ def running_agent(hub, threads):
 
 def counters(hub):
     """Returns the numbers of operations in the metrics of all nodes."""
-    names = {"ironhub_d2c_accepted_total": "telemetry", "ironhub_c2d_enqueued_total": "c2d", "ironhub_methods_answered_total": "methods",
-             **{f'ironhub_c2d_settled_total{{how="{how}"}}': how for how in ("complete", "reject", "abandon")}}
+    names = {
+        "ironhub_d2c_accepted_total": "telemetry",
+        "ironhub_c2d_enqueued_total": "c2d",
+        "ironhub_methods_answered_total": "methods",
+        **{f'ironhub_c2d_settled_total{{how="{how}"}}': how for how in ("complete", "reject", "abandon")},
+    }
     found = Counter()
     for node in hub.nodes:
         for line in node.admin("/metrics", limit=60)[1].splitlines():
@@ -76,10 +99,17 @@ def counters(hub):
 
 
 def test_each_scenario_runs_over_each_protocol_with_keys_and_certificates(hub, tmp_path):
-    loads = [{"scenario": scenario, "protocol": protocol, "auth": auth}
-             for scenario, protocols in PROTOCOLS.items() for protocol in protocols for auth in ("sas", "x509")]
-    loads += [{"name": f"{settle} {protocol}", "scenario": "c2d", "protocol": protocol, "settle": settle}
-              for settle in ("reject", "abandon") for protocol in ("amqp", "https")]
+    loads = [
+        {"scenario": scenario, "protocol": protocol, "auth": auth}
+        for scenario, protocols in PROTOCOLS.items()
+        for protocol in protocols
+        for auth in ("sas", "x509")
+    ]
+    loads += [
+        {"name": f"{settle} {protocol}", "scenario": "c2d", "protocol": protocol, "settle": settle}
+        for settle in ("reject", "abandon")
+        for protocol in ("amqp", "https")
+    ]
     consumers = [{"scenario": "consumers", "protocol": protocol} for protocol in ("amqp", "amqp-ws")]
     file = scenario_file(tmp_path, [{**load, "devices": 1, "rate": 2} for load in loads] + consumers)
     before = counters(hub)
@@ -107,8 +137,11 @@ def test_each_scenario_runs_over_each_protocol_with_keys_and_certificates(hub, t
 
 def test_agents_share_the_load_and_refuse_strangers(hub, tmp_path):
     marker = tmp_path / "marker"
-    file = scenario_file(tmp_path, [{"scenario": "telemetry", "devices": 7, "rate": 100}, {"scenario": "consumers"}],
-                         [{"at": 0, "run": f"echo once >> {marker}"}])
+    file = scenario_file(
+        tmp_path,
+        [{"scenario": "telemetry", "devices": 7, "rate": 100}, {"scenario": "consumers"}],
+        [{"at": 0, "run": f"echo once >> {marker}"}],
+    )
     before = counters(hub)
     with ExitStack() as stack:
         agents = ",".join(stack.enter_context(running_agent(hub, threads))[0] for threads in (1, 2))
@@ -125,7 +158,9 @@ def test_agents_share_the_load_and_refuse_strangers(hub, tmp_path):
 
 def test_a_lost_agent_ends_the_run_and_keeps_its_results(hub, tmp_path):
     with running_agent(hub, 1) as (kept, _), running_agent(hub, 2) as (lost, pid):
-        file = scenario_file(tmp_path, [{"scenario": "telemetry", "devices": 3, "rate": 30}], [{"at": 3, "run": f"kill -9 {pid}"}])
+        file = scenario_file(
+            tmp_path, [{"scenario": "telemetry", "devices": 3, "rate": 30}], [{"at": 3, "run": f"kill -9 {pid}"}]
+        )
         (run,) = measure("run", file, "--agents", f"{kept},{lost}", "--create", "--duration", 300, status=1)["runs"]
     assert run["interrupted"] and lost in run["failure"], run["failure"]
     assert run["loads"][0]["succeeded"] > 0 and len(run["loads"][0]["timeline"]) == run["measured_seconds"] < 300
@@ -134,12 +169,25 @@ def test_a_lost_agent_ends_the_run_and_keeps_its_results(hub, tmp_path):
 @pytest.mark.one_node("stopping all nodes would move the leaders")
 def test_a_hub_that_hangs_does_not_reduce_the_load(hub, tmp_path):
     pids = [node.process.pid for node in hub.nodes]
-    loads = [{"scenario": "telemetry", "protocol": protocol, "devices": 1, "rate": 20, "window": 2}
-             for protocol in ("mqtt", "amqp", "https")]
+    loads = [
+        {"scenario": "telemetry", "protocol": protocol, "devices": 1, "rate": 20, "window": 2}
+        for protocol in ("mqtt", "amqp", "https")
+    ]
     file = scenario_file(tmp_path, loads, [{"at": 0, "run": f"kill -STOP {' '.join(map(str, pids))}"}])
     try:
-        (run,) = measure("run", file, *access(hub, "hang-"), "--create", "--duration", 3, "--timeout", 1,
-                         "--metrics", hub.nodes[0].address, status=1)["runs"]
+        (run,) = measure(
+            "run",
+            file,
+            *access(hub, "hang-"),
+            "--create",
+            "--duration",
+            3,
+            "--timeout",
+            1,
+            "--metrics",
+            hub.nodes[0].address,
+            status=1,
+        )["runs"]
     finally:
         for pid in pids:
             os.kill(pid, signal.SIGCONT)
@@ -152,11 +200,37 @@ def test_a_hub_that_hangs_does_not_reduce_the_load(hub, tmp_path):
 
 def test_a_sweep_is_shown_on_a_page_that_needs_no_other_files(hub, tmp_path):
     results, page, plot = (tmp_path / name for name in ("runs.json", "runs.html", "runs.svg"))
-    measure("run", "telemetry", *access(hub, "sweep-"), "--create", "--devices", 2, "--rate", 20, "--duration", 1, "--timeout", 60,
-            "--sweep", "size=16,1024", "--name", "<script>", "--pid", hub.process.pid, "--output", results)
+    measure(
+        "run",
+        "telemetry",
+        *access(hub, "sweep-"),
+        "--create",
+        "--devices",
+        2,
+        "--rate",
+        20,
+        "--duration",
+        1,
+        "--timeout",
+        60,
+        "--sweep",
+        "size=16,1024",
+        "--name",
+        "<script>",
+        "--pid",
+        hub.process.pid,
+        "--output",
+        results,
+    )
     assert loadtest("report", results, "--html", page, "--svg", plot).returncode == 0
     html = page.read_text()
-    for text in ("&lt;script&gt;, size 16", "&lt;script&gt;, size 1024", "by percentile", "Resident memory", "CPU in cores"):
+    for text in (
+        "&lt;script&gt;, size 16",
+        "&lt;script&gt;, size 1024",
+        "by percentile",
+        "Resident memory",
+        "CPU in cores",
+    ):
         assert text in html
     assert not re.search(r"<script|<link|src=|url\(|NaN", html)
     assert "1024" in "".join(ElementTree.parse(plot).getroot().itertext())
@@ -169,8 +243,29 @@ def test_missing_devices_are_explained(hub):
 
 @pytest.mark.skipif(not Path("/usr/sbin/mosquitto").exists(), reason="the package mosquitto is not installed")
 def test_mosquitto_gets_the_same_work(hub, tmp_path):
-    results = measure("compare", "mosquitto", *access(hub, "compare-"), "--create", "--devices", 2, "--rate", 50, "--duration", 1,
-                      "--timeout", 60, "--rounds", 1, "--pid", hub.process.pid, "--peer-dir", tmp_path)
-    assert [(run["name"], run["loads"][0]["succeeded"]) for run in results["runs"]] == [("Ironhub 1", 50), ("mosquitto 1", 50)]
+    results = measure(
+        "compare",
+        "mosquitto",
+        *access(hub, "compare-"),
+        "--create",
+        "--devices",
+        2,
+        "--rate",
+        50,
+        "--duration",
+        1,
+        "--timeout",
+        60,
+        "--rounds",
+        1,
+        "--pid",
+        hub.process.pid,
+        "--peer-dir",
+        tmp_path,
+    )
+    assert [(run["name"], run["loads"][0]["succeeded"]) for run in results["runs"]] == [
+        ("Ironhub 1", 50),
+        ("mosquitto 1", 50),
+    ]
     assert "p99 ms" in [ratio["name"] for ratio in results["comparison"]["ratios"]]
     assert not list(tmp_path.iterdir())

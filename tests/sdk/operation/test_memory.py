@@ -51,7 +51,8 @@ def ignore_answers(connection):
     """Ignores all frames except the end of the connection."""
     handle = connection.handle
     connection.handle = lambda channel, value, payload: (
-        handle(channel, value, payload) if value.descriptor == CLOSE else None)
+        handle(channel, value, payload) if value.descriptor == CLOSE else None
+    )
 
 
 def attach(connection, number, receives, node, local_address=None):
@@ -60,9 +61,20 @@ def attach(connection, number, receives, node, local_address=None):
     if handle == 0:
         connection.perform(channel, BEGIN, None, UInt(0), UInt(100_000), UInt(100_000), UInt(255))
     source, target = (node, local_address) if receives else (local_address, node)
-    connection.perform(channel, ATTACH, f"link-{number}", UInt(handle), receives, None, None,
-                       Described(0x28, [source]), Described(0x29, [target]), None, None,
-                       None if receives else UInt(0))
+    connection.perform(
+        channel,
+        ATTACH,
+        f"link-{number}",
+        UInt(handle),
+        receives,
+        None,
+        None,
+        Described(0x28, [source]),
+        Described(0x29, [target]),
+        None,
+        None,
+        None if receives else UInt(0),
+    )
     return channel, UInt(handle)
 
 

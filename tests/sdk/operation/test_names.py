@@ -12,7 +12,9 @@ def test_clients_can_use_further_names(new_hub):
     hub.hostname = "127.0.0.2"
     device = hub.device("named")
     with open(hub.ca, encoding="ascii") as file:
-        client = IoTHubDeviceClient.create_from_connection_string(device.connection_string, server_verification_cert=file.read())
+        client = IoTHubDeviceClient.create_from_connection_string(
+            device.connection_string, server_verification_cert=file.read()
+        )
     client.connect()
     client.send_message("hello")
     client.shutdown()

@@ -52,8 +52,10 @@ async def service_links(hub, policy):
     token = sas.token("localhost", policy["primaryKey"], policy["keyName"])
     assert await (await Cbs.open(session)).put("localhost", token) == 200
     return connection, [
-        await session.sender("/messages/devicebound"), await session.receiver(FEEDBACK),
-        await session.receiver("/messages/serviceBound/filenotifications"), await session.receiver("$management"),
+        await session.sender("/messages/devicebound"),
+        await session.receiver(FEEDBACK),
+        await session.receiver("/messages/serviceBound/filenotifications"),
+        await session.receiver("$management"),
         await session.receiver(f"{eventhub.entity(hub)}/ConsumerGroups/$Default/Partitions/0"),
     ]
 
@@ -78,14 +80,25 @@ async def test_connections_end_when_their_policy_is_revoked(hub, device, how):
     by_policy = [PolicyDevice(one, policy) for one in (device, second, third)]
     connection, links = await service_links(hub, policy)
     bystander, bystander_links = await service_links(hub, other)
-    revoked = {"MQTT": await MqttDevice.login(by_policy[0]), "WebSocket": await MqttDevice.login(by_policy[1], True),
-            "AMQP device": (await RawDevice.connect(by_policy[2])).connection, "AMQP service": connection}
+    revoked = {
+        "MQTT": await MqttDevice.login(by_policy[0]),
+        "WebSocket": await MqttDevice.login(by_policy[1], True),
+        "AMQP device": (await RawDevice.connect(by_policy[2])).connection,
+        "AMQP service": connection,
+    }
     unaffected = await MqttDevice.login(fourth)
     await revoked["MQTT"].subscribe("$iothub/methods/POST/#")
     # The device does not answer, so the call would wait for five minutes.
     token = sas.token("localhost", policy["primaryKey"], name)
-    call = asyncio.ensure_future(request(hub, "POST", f"/twins/{fourth.id}/methods", {
-        "methodName": "m", "responseTimeoutInSeconds": 300, "connectTimeoutInSeconds": 300}, authorization=token))
+    call = asyncio.ensure_future(
+        request(
+            hub,
+            "POST",
+            f"/twins/{fourth.id}/methods",
+            {"methodName": "m", "responseTimeoutInSeconds": 300, "connectTimeoutInSeconds": 300},
+            authorization=token,
+        )
+    )
     await asyncio.sleep(1)
     assert not call.done() and not any(one.closed.is_set() for one in revoked.values())
     answer = await REMOVALS[how](hub, name)
@@ -136,8 +149,13 @@ def revoke(hub, device, change):
     if change == "disabled":
         answer = hub.registry.update(record, status="disabled")
     elif change == "rekeyed":
-        answer = hub.registry.update(record, authentication={"type": "sas", "symmetricKey": {
-            "primaryKey": "A" * 43 + "=", "secondaryKey": "B" * 42 + "A="}})
+        answer = hub.registry.update(
+            record,
+            authentication={
+                "type": "sas",
+                "symmetricKey": {"primaryKey": "A" * 43 + "=", "secondaryKey": "B" * 42 + "A="},
+            },
+        )
     else:
         answer = hub.registry.delete(device.id)
     assert answer.status in (200, 204), answer
@@ -201,7 +219,8 @@ def test_old_storage_key_is_invalid_after_renewal(hub):
 
     def download():
         connection = http.client.HTTPSConnection(
-            "localhost", 443, timeout=30, context=ssl.create_default_context(cafile=hub.ca))
+            "localhost", 443, timeout=30, context=ssl.create_default_context(cafile=hub.ca)
+        )
         connection.request("GET", get)
         return connection.getresponse()
 

@@ -60,8 +60,7 @@ async def test_clients_without_a_handshake_are_disconnected(new_hub):
         await connection.close()
 
     beginnings = (b"", b"\x10\x00", b"GET / HTTP/1.0\r\n\r\n", b"\x16\x03\x01" + struct.pack(">H", 512))
-    await asyncio.gather(
-        log_in_late(), *(connect(port, first) for port in (8883, 5671, 443) for first in beginnings))
+    await asyncio.gather(log_in_late(), *(connect(port, first) for port in (8883, 5671, 443) for first in beginnings))
     # This client completes the TLS handshake, but sends no CONNECT.
     await (await Mqtt.open(hub)).until_closed()
     await bystander.send_acked(device.topic, "still here")

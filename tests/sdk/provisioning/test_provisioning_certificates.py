@@ -28,7 +28,9 @@ def request_certificate(device, directory):
 
 async def connect(device, issued, expect=0, password=None):
     """Connects to the hub, and subscribes to the responses to renewals."""
-    client = await Requester.open_with(device.hub.hostname, Applicant(device.hub, device.id, certificate=issued).context)
+    client = await Requester.open_with(
+        device.hub.hostname, Applicant(device.hub, device.id, certificate=issued).context
+    )
     client.send_connect(device.id, f"{device.hub.hostname}/{device.id}/?api-version=2025-08-01-preview", password)
     assert await client.return_code() == expect
     if expect == 0:
@@ -46,7 +48,10 @@ async def renew(client, device, directory):
 
 
 def statuses(device):
-    return [one["status"] for one in json.loads(ironhub(device.hub, "enrollment", "certificate", "list", device.id, "--json").stdout)]
+    return [
+        one["status"]
+        for one in json.loads(ironhub(device.hub, "enrollment", "certificate", "list", device.id, "--json").stdout)
+    ]
 
 
 def test_device_connects_with_the_certificate_from_its_registration(hub, group, events, tmp_path):
@@ -57,14 +62,17 @@ def test_device_connects_with_the_certificate_from_its_registration(hub, group, 
     assert "issuedCertificateChain" not in device.request("POST", "", {}).json
     own, root = issued.store(answer["registrationState"]["issuedCertificateChain"]).chain
     own.verify_directly_issued_by(root)
-    assert root == x509.load_pem_x509_certificate(ironhub(hub, "enrollment", "certificate", "authority").stdout.encode())
+    assert root == x509.load_pem_x509_certificate(
+        ironhub(hub, "enrollment", "certificate", "authority").stdout.encode()
+    )
     server_keys = [one.public_key() for one in x509.load_pem_x509_certificates(Path(hub.ca).read_bytes())]
     assert all(root.public_key() != key for key in server_keys)
 
     # A device that only looks up its hub keeps its certificate.
     device.register()
     client = IoTHubDeviceClient.create_from_x509_certificate(
-        X509(*issued.files), hub.hostname, device.id, server_verification_cert=Path(hub.ca).read_text())
+        X509(*issued.files), hub.hostname, device.id, server_verification_cert=Path(hub.ca).read_text()
+    )
     try:
         client.send_message("with an issued certificate")
     finally:

@@ -9,16 +9,23 @@ from hub import OneNodeHub
 
 
 async def test_only_a_limited_number_of_connections_of_enabled_enrollments_stay(tmp_path):
-    hub = OneNodeHub(tmp_path / "data", tmp_path / "hub.log", "--limits-connections", "64", "--limits-handshake-seconds", "4")
+    hub = OneNodeHub(
+        tmp_path / "data", tmp_path / "hub.log", "--limits-connections", "64", "--limits-handshake-seconds", "4"
+    )
     try:
-        group, disabled = Enrollment(hub.start(), group=True), Enrollment(hub, group=True, provisioningStatus="disabled")
+        group, disabled = (
+            Enrollment(hub.start(), group=True),
+            Enrollment(hub, group=True, provisioningStatus="disabled"),
+        )
         flood = [await group.device().connect() for _ in range(12)]
         by_hand = await Enrollment(hub).device().connect()
         silent = await Enrollment(hub).device().connect(keep_alive=3)
         revoked = await disabled.device().connect()
         assert (await revoked.poll({"operationId": "1"}))[1]["status"] == "disabled"
         stranger = Applicant(hub, new_id(), new_key())
-        await asyncio.gather(*(client.until_closed() for client in (await stranger.connect(), revoked, silent, *flood[8:])))
+        await asyncio.gather(
+            *(client.until_closed() for client in (await stranger.connect(), revoked, silent, *flood[8:]))
+        )
         assert [entry["result"] for entry in stranger.log()] == ["not_enrolled"]
         for client in (by_hand, *flood[:8]):
             await client.ping()

@@ -38,10 +38,14 @@ def test_python(hub, events, tmp_path, kind, websockets):
     assert (result.status, state.assigned_hub, state.device_id) == ("assigned", hub.hostname, device.id)
     assert state.sub_status == "initialAssignment"
     if device.key:
-        client = IoTHubDeviceClient.create_from_symmetric_key(device.key, state.assigned_hub, state.device_id, **options)
+        client = IoTHubDeviceClient.create_from_symmetric_key(
+            device.key, state.assigned_hub, state.device_id, **options
+        )
     else:
         certificate = X509(*device.certificate.files)
-        client = IoTHubDeviceClient.create_from_x509_certificate(certificate, state.assigned_hub, state.device_id, **options)
+        client = IoTHubDeviceClient.create_from_x509_certificate(
+            certificate, state.assigned_hub, state.device_id, **options
+        )
     try:
         client.send_message("registered")
         assert client.get_twin()["desired"]["interval"] == 10
@@ -53,7 +57,8 @@ def test_python(hub, events, tmp_path, kind, websockets):
 
 def test_python_reports_a_refusal(hub):
     client = ProvisioningDeviceClient.create_from_symmetric_key(
-        hub.hostname, new_id(), SCOPE, new_key(), server_verification_cert=Path(hub.ca).read_text())
+        hub.hostname, new_id(), SCOPE, new_key(), server_verification_cert=Path(hub.ca).read_text()
+    )
     with pytest.raises(ClientError) as raised:
         client.register()
     # After a failure the client reconnects forever, and has no public method that stops it.
@@ -63,22 +68,27 @@ def test_python_reports_a_refusal(hub):
 
 def register_with_node(hub, devices):
     """`devices` has pairs of a device and its transport."""
+
     def describe(device, transport):
         own = device.certificate
         credential = {"cert": own.chain, "certificateKey": own.key_pem} if own else {"key": device.key}
         return {"id": device.id, "transport": transport, **credential}
 
-    return node(hub, "provisioning.mjs", {"host": hub.hostname, "scope": SCOPE, "devices": [describe(*one) for one in devices]})
+    return node(
+        hub, "provisioning.mjs", {"host": hub.hostname, "scope": SCOPE, "devices": [describe(*one) for one in devices]}
+    )
 
 
 def test_node(hub, events, tmp_path):
-    devices = [(enroll(hub, kind, tmp_path), transport) for kind, transport in itertools.product(KINDS, NODE_TRANSPORTS)]
+    devices = [
+        (enroll(hub, kind, tmp_path), transport) for kind, transport in itertools.product(KINDS, NODE_TRANSPORTS)
+    ]
     strangers = [(Applicant(hub, new_id(), new_key()), transport) for transport in NODE_TRANSPORTS]
     results = register_with_node(hub, devices + strangers)
     for (device, transport), result in zip(devices, results, strict=False):
         assert result.get("state", {}).get("deviceId") == device.id, (transport, result, device.log())
         events.wait_for(device.id, 1)
-    assert all("unauthorized" in result["error"].lower() for result in results[len(devices):]), results[len(devices):]
+    assert all("unauthorized" in result["error"].lower() for result in results[len(devices) :]), results[len(devices) :]
 
 
 def create_java_provider(java, device):
@@ -88,10 +98,17 @@ def create_java_provider(java, device):
     own = device.certificate
     standard = Class(java, "java")
     factory = standard.security.cert.CertificateFactory.getInstance("X.509")
-    leaf, *issuers = (factory.generateCertificate(standard.io.ByteArrayInputStream(one.pem.encode()))
-                      for one in (own, own.issuer) if one)
-    der = own.key.private_bytes(serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
-    key = standard.security.KeyFactory.getInstance("EC").generatePrivate(standard.security.spec.PKCS8EncodedKeySpec(der))
+    leaf, *issuers = (
+        factory.generateCertificate(standard.io.ByteArrayInputStream(one.pem.encode()))
+        for one in (own, own.issuer)
+        if one
+    )
+    der = own.key.private_bytes(
+        serialization.Encoding.DER, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    key = standard.security.KeyFactory.getInstance("EC").generatePrivate(
+        standard.security.spec.PKCS8EncodedKeySpec(der)
+    )
     return security.hsm.SecurityProviderX509Cert(leaf, key, issuers)
 
 
@@ -139,6 +156,8 @@ def test_python_and_node_retry_when_they_are_throttled(hub):
     with ThreadPoolExecutor(len(others) + 1) as pool:
         by_node = pool.submit(register_with_node, hub, devices)
         assert [result.status for result, _ in pool.map(register_with_python, others)] == ["assigned"] * len(others)
-        failed = [(transport, result) for (_, transport), result in zip(devices, by_node.result()) if "state" not in result]
+        failed = [
+            (transport, result) for (_, transport), result in zip(devices, by_node.result()) if "state" not in result
+        ]
         assert not failed, str(failed)
     ironhub(hub, "hub", "set", "provisioning.registrations_per_second=default")

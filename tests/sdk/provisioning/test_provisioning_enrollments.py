@@ -53,7 +53,9 @@ def test_wrong_inputs_are_refused(hub, tmp_path):
     assert f"ironhub enrollment delete {single.id}" in refuse("group", "delete", single.id)
     assert "nowhere.example.org" in refuse("group", "update", group.id, "--hub", "nowhere.example.org")
     group.device().register()
-    assert "not the certificate of an authority" in refuse("group", "create", "g", "--certificate", Certificate(tmp_path, "device").files[0])
+    assert "not the certificate of an authority" in refuse(
+        "group", "create", "g", "--certificate", Certificate(tmp_path, "device").files[0]
+    )
 
 
 def test_enrollment_takes_over_the_devices_of_its_sources(hub, tmp_path):
@@ -72,7 +74,9 @@ def test_enrollment_takes_over_the_devices_of_its_sources(hub, tmp_path):
         device.register()
         identity = hub.registry.get(name).json
         assert identity["generationId"] == generation
-        assert identity["authentication"]["x509Thumbprint"]["primaryThumbprint"] == device.certificate.thumbprint("sha256")
+        assert identity["authentication"]["x509Thumbprint"]["primaryThumbprint"] == device.certificate.thumbprint(
+            "sha256"
+        )
     registered.expect_refusal(409202, "device_conflict")
     ironhub(hub, "enrollment", "group", "update", new.id, "--take-over", "")
     assert "takeOver" not in json.loads(ironhub(hub, "enrollment", "group", "show", new.id).stdout)
@@ -80,6 +84,7 @@ def test_enrollment_takes_over_the_devices_of_its_sources(hub, tmp_path):
 
 def alter(certificate):
     """Returns the same certificate in PEM with another valid signature, and so another thumbprint. This needs no key."""
+
     def element(tag, content):
         length = bytes([len(content)]) if len(content) < 128 else b"\x82" + len(content).to_bytes(2, "big")
         return bytes([tag]) + length + content
@@ -125,7 +130,9 @@ def test_certificate_of_version_1_below_an_intermediate(hub, tmp_path):
     Enrollment(hub, group=True, attestation=by_certificate("signingCertificates", root))
     own = Certificate(tmp_path, name)
     request = subprocess.check_output(["openssl", "req", "-new", "-key", own.files[1], "-subj", f"/CN={name}"])
-    pem = subprocess.check_output(["openssl", "x509", "-req", "-CA", line.files[0], "-CAkey", line.files[1]], input=request)
+    pem = subprocess.check_output(
+        ["openssl", "x509", "-req", "-CA", line.files[0], "-CAkey", line.files[1]], input=request
+    )
     Path(own.files[0]).write_text(pem.decode() + line.pem)
     # OpenSSL 3.2 and later make version 3. The tests of ironhub-net do not depend on this.
     Applicant(hub, name, certificate=own).register()

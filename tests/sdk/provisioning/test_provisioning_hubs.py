@@ -21,7 +21,9 @@ OTHER = "127.0.0.21"
 
 
 def listen_on(address):
-    return [f"--{name}-listen={address}:{port}" for name, port in LISTENERS.items() if name not in ("cluster", "gateway")]
+    return [
+        f"--{name}-listen={address}:{port}" for name, port in LISTENERS.items() if name not in ("cluster", "gateway")
+    ]
 
 
 class OtherHub(OneNodeHub):
@@ -67,7 +69,10 @@ def allocator():
     server.requests = []
     server.before_response = lambda: None
     url = f"http://{OWN}:{server.server_port}/allocate?code=secret"
-    server.fields = {"allocationPolicy": "custom", "customAllocationDefinition": {"webhookUrl": url, "apiVersion": "2021-10-01"}}
+    server.fields = {
+        "allocationPolicy": "custom",
+        "customAllocationDefinition": {"webhookUrl": url, "apiVersion": "2021-10-01"},
+    }
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
     yield server
     server.shutdown()
@@ -79,8 +84,9 @@ def twin(hub, device):
 
 
 def report(hub, device, properties):
-    client = IoTHubDeviceClient.create_from_symmetric_key(device.key, hub.hostname, device.id,
-                                                          server_verification_cert=Path(hub.ca).read_text())
+    client = IoTHubDeviceClient.create_from_symmetric_key(
+        device.key, hub.hostname, device.id, server_verification_cert=Path(hub.ca).read_text()
+    )
     try:
         client.patch_twin_reported_properties(properties)
     finally:
@@ -90,12 +96,27 @@ def report(hub, device, properties):
 def test_webhook_chooses_hub_twin_and_payload(hub, other, allocator):
     group = Enrollment(hub, group=True, initialTwin={"tags": {"from": "group"}}, **allocator.fields)
     device = group.device()
-    allocator.response = 200, {"iotHubHostName": OTHER, "initialTwin": {"tags": {"from": "webhook"}}, "payload": {"n": 1}}
+    allocator.response = (
+        200,
+        {"iotHubHostName": OTHER, "initialTwin": {"tags": {"from": "webhook"}}, "payload": {"n": 1}},
+    )
     state = device.register(payload={"model": "a"})
-    assert (state["assignedHub"], state["payload"], twin(other, device)["tags"]) == (OTHER, {"n": 1}, {"from": "webhook"})
+    assert (state["assignedHub"], state["payload"], twin(other, device)["tags"]) == (
+        OTHER,
+        {"n": 1},
+        {"from": "webhook"},
+    )
     path, request = allocator.requests[0]
-    assert (path, request["linkedHubs"], request["enrollmentGroup"]["enrollmentGroupId"]) == ("/allocate?code=secret", [OWN, OTHER], group.id)
-    assert request["deviceRuntimeContext"] == {"registrationId": device.id, "payload": {"model": "a"}, "symmetricKey": {}}
+    assert (path, request["linkedHubs"], request["enrollmentGroup"]["enrollmentGroupId"]) == (
+        "/allocate?code=secret",
+        [OWN, OTHER],
+        group.id,
+    )
+    assert request["deviceRuntimeContext"] == {
+        "registrationId": device.id,
+        "payload": {"model": "a"},
+        "symmetricKey": {},
+    }
     assert group.key not in json.dumps(request)
 
     # An update must keep the query of the URL, which the command cannot read.
@@ -103,15 +124,22 @@ def test_webhook_chooses_hub_twin_and_payload(hub, other, allocator):
     allocator.response = 200, {"iotHubHostName": OTHER, "initialTwin": {"tags": {"from": "later"}}, "payload": {"n": 2}}
     assert (device.register()["payload"], twin(other, device)["tags"]) == ({"n": 2}, {"from": "webhook"})
     path, request = allocator.requests[1]
-    assert (path, request["linkedHubs"], request["deviceRuntimeContext"]["currentIotHubHostName"]) == ("/allocate?code=secret", [OTHER], OTHER)
+    assert (path, request["linkedHubs"], request["deviceRuntimeContext"]["currentIotHubHostName"]) == (
+        "/allocate?code=secret",
+        [OTHER],
+        OTHER,
+    )
 
 
-@pytest.mark.parametrize(("response", "code", "cause"), [
-    ((403, {}), 400207, "webhook_refused"),
-    ((200, []), 400207, "webhook_refused"),
-    ((200, {"iotHubHostName": "unknown.example.org"}), 400208, "no_hub"),
-    ((500, {}), 503002, "server_unreachable"),
-])
+@pytest.mark.parametrize(
+    ("response", "code", "cause"),
+    [
+        ((403, {}), 400207, "webhook_refused"),
+        ((200, []), 400207, "webhook_refused"),
+        ((200, {"iotHubHostName": "unknown.example.org"}), 400208, "no_hub"),
+        ((500, {}), 503002, "server_unreachable"),
+    ],
+)
 def test_device_is_refused_if_the_webhook_fails(hub, allocator, tmp_path, response, code, cause):
     device = enroll(hub, "certificate", tmp_path, **allocator.fields)
     allocator.response = response
@@ -145,7 +173,9 @@ def test_webhook_that_hangs_does_not_block_another_one(hub, allocator):
     with ThreadPoolExecutor(87) as pool, socket.create_server((OWN, 0), backlog=256) as silent:
         webhook = {"webhookUrl": f"http://{OWN}:{silent.getsockname()[1]}/", "apiVersion": "2021-10-01"}
         group = Enrollment(hub, group=True, allocationPolicy="custom", customAllocationDefinition=webhook)
-        answered, _ = wait([pool.submit(group.device().try_to_register) for _ in range(87)], return_when=FIRST_COMPLETED)
+        answered, _ = wait(
+            [pool.submit(group.device().try_to_register) for _ in range(87)], return_when=FIRST_COMPLETED
+        )
         assert {request.result().json["errorCode"] for request in answered} == {503002}
         device.register()
 
@@ -183,15 +213,19 @@ def test_request_for_the_device_of_another_group_does_not_lock_its_registration(
 
 
 @pytest.mark.parametrize("outwards", [True, False])
-@pytest.mark.parametrize(("update", "migrate", "substatus"), [
-    (True, True, "deviceDataMigrated"), (True, False, "deviceDataReset"), (False, False, "initialAssignment")])
+@pytest.mark.parametrize(
+    ("update", "migrate", "substatus"),
+    [(True, True, "deviceDataMigrated"), (True, False, "deviceDataReset"), (False, False, "initialAssignment")],
+)
 def test_device_moves_as_its_enrollment_says(hub, other, outwards, update, migrate, substatus):
-    (source, first), (target, second) = [(hub, OWN), (other, OTHER)][::1 if outwards else -1]
+    (source, first), (target, second) = [(hub, OWN), (other, OTHER)][:: 1 if outwards else -1]
     policy = {"updateHubAssignment": update, "migrateDeviceData": migrate}
     enrollment = Enrollment(hub, iotHubs=[first], reprovisionPolicy=policy, initialTwin={"tags": {"age": "new"}})
     device = enrollment.device()
     assert device.register()["assignedHub"] == first
-    source.registry.request("PATCH", f"/twins/{device.id}", {"tags": {"age": "old"}, "properties": {"desired": {"a": 1}}})
+    source.registry.request(
+        "PATCH", f"/twins/{device.id}", {"tags": {"age": "old"}, "properties": {"desired": {"a": 1}}}
+    )
     report(source, device, {"b": 2})
 
     enrollment.update(iotHubs=[second])

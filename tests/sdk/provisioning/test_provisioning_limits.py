@@ -28,8 +28,12 @@ def test_stranger_is_refused_before_its_body_is_parsed(hub):
 
 def test_stranger_is_not_asked_for_its_body(hub):
     device = Applicant(hub, new_id())
-    with contextlib.closing(http.client.HTTPSConnection(hub.hostname, context=device.context, timeout=LIMIT)) as connection:
-        connection.request("PUT", f"/{device.resource}/register", headers={"Content-Length": "100", "Expect": "100-continue"})
+    with contextlib.closing(
+        http.client.HTTPSConnection(hub.hostname, context=device.context, timeout=LIMIT)
+    ) as connection:
+        connection.request(
+            "PUT", f"/{device.resource}/register", headers={"Content-Length": "100", "Expect": "100-continue"}
+        )
         assert connection.sock.recv(12) == b"HTTP/1.1 401"
 
 
@@ -60,7 +64,9 @@ async def test_group_that_is_throttled_does_not_delay_other_enrollments(hub):
         for request in asyncio.as_completed(requests):
             if "/429/" in (await request)[0]:
                 break
-        assert [body.get("status") for _, body in await asyncio.gather(*(it.ask_to_register() for it in others))] == ["assigning"] * 2
+        assert [body.get("status") for _, body in await asyncio.gather(*(it.ask_to_register() for it in others))] == [
+            "assigning"
+        ] * 2
     finally:
         ironhub(hub, "hub", "set", "provisioning.registrations_per_second=default")
         await asyncio.gather(*requests)
@@ -81,7 +87,12 @@ def test_group_has_a_limit_of_devices(hub):
     fourth.expect_refusal(403002, "registration_limit")
     ironhub(hub, "enrollment", "group", "update", group.id, "--max-devices", "default")
     fourth.register()
-    assert hub.registry.request("PUT", f"/enrollments/{new_id()}", {"attestation": group.record["attestation"], "maxDevices": 1}).status == 400
+    assert (
+        hub.registry.request(
+            "PUT", f"/enrollments/{new_id()}", {"attestation": group.record["attestation"], "maxDevices": 1}
+        ).status
+        == 400
+    )
 
 
 def test_setting_turns_provisioning_off(hub):

@@ -11,7 +11,18 @@ import pytest
 
 import sas
 from certificates import Certificate
-from enrollments import Applicant, Enrollment, by_certificate, by_key, derive_key, enroll, fill_queue, ironhub, new_id, new_key
+from enrollments import (
+    Applicant,
+    Enrollment,
+    by_certificate,
+    by_key,
+    derive_key,
+    enroll,
+    fill_queue,
+    ironhub,
+    new_id,
+    new_key,
+)
 from hub import Device
 from mqtt import Mqtt
 from raw_amqp import Amqp
@@ -57,10 +68,24 @@ def test_refusals_do_not_reveal_which_ids_exist(hub, tmp_path):
     group = Enrollment(hub, group=True)
     registered = group.device()
     registered.register()
-    names = [new_id(), Enrollment(hub).id, Enrollment(hub, provisioningStatus="disabled").id, registered.id,
-             enroll(hub, "certificate", tmp_path).id, hub.device(new_id()).id]
-    strangers = [Applicant(hub, name, **credential) for name in names for credential in (
-        {}, {"key": new_key()}, {"certificate": Certificate(tmp_path, new_id(), name)}, {"key": group.key})]
+    names = [
+        new_id(),
+        Enrollment(hub).id,
+        Enrollment(hub, provisioningStatus="disabled").id,
+        registered.id,
+        enroll(hub, "certificate", tmp_path).id,
+        hub.device(new_id()).id,
+    ]
+    strangers = [
+        Applicant(hub, name, **credential)
+        for name in names
+        for credential in (
+            {},
+            {"key": new_key()},
+            {"certificate": Certificate(tmp_path, new_id(), name)},
+            {"key": group.key},
+        )
+    ]
     strangers.append(Applicant(hub, registered.id, registered.key, scope="0neFFFFFFFF"))
 
     def attempt(device):
@@ -70,7 +95,12 @@ def test_refusals_do_not_reveal_which_ids_exist(hub, tmp_path):
     with ThreadPoolExecutor(8) as pool:
         (only,) = set().union(*pool.map(attempt, strangers))
     assert only[:3] == (401, 401002, "Unauthorized")
-    assert {entry["result"] for entry in registered.log()} == {"assigned", "wrong_id_scope", "not_enrolled", "invalid_credentials"}
+    assert {entry["result"] for entry in registered.log()} == {
+        "assigned",
+        "wrong_id_scope",
+        "not_enrolled",
+        "invalid_credentials",
+    }
     assert hub.registry.get(names[0]).status == 404
 
 
@@ -96,7 +126,9 @@ def test_only_the_group_that_registered_a_device_replaces_its_certificate(hub, t
     own, other = (Certificate(tmp_path, f"ca{number}", ca=True) for number in (1, 2))
     for root in (own, other):
         Enrollment(hub, group=True, attestation=by_certificate("signingCertificates", root))
-    old, new, foreign = (Applicant(hub, name, certificate=Certificate(tmp_path, new_id(), name, issuer)) for issuer in (own, own, other))
+    old, new, foreign = (
+        Applicant(hub, name, certificate=Certificate(tmp_path, new_id(), name, issuer)) for issuer in (own, own, other)
+    )
     thumbprint = {"primaryThumbprint": old.certificate.thumbprint()}
     before = hub.registry.create(name, authentication={"type": "selfSigned", "x509Thumbprint": thumbprint})
     new.expect_refusal(409202, "device_conflict")
@@ -113,7 +145,9 @@ def test_group_of_the_nearest_issuer_decides(hub, tmp_path):
     lines = [Certificate(tmp_path, f"line{number}", issuer=root, ca=True) for number in (1, 2)]
     ironhub(hub, "ca", "create", "factory", root.files[0])
     whole = Enrollment(hub, group=True, attestation={"type": "x509", "x509": {"caReferences": {"primary": "factory"}}})
-    Enrollment(hub, group=True, attestation=by_certificate("signingCertificates", lines[0]), provisioningStatus="disabled")
+    Enrollment(
+        hub, group=True, attestation=by_certificate("signingCertificates", lines[0]), provisioningStatus="disabled"
+    )
 
     def device(issuer, **options):
         name = new_id()
@@ -164,7 +198,10 @@ def test_imported_device_gets_no_second_identity_with_another_letter_case(hub, t
     if device.key:
         authentication = {"type": "sas", "symmetricKey": {"primaryKey": device.key, "secondaryKey": new_key()}}
     else:
-        authentication = {"type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": device.certificate.thumbprint()}}
+        authentication = {
+            "type": "selfSigned",
+            "x509Thumbprint": {"primaryThumbprint": device.certificate.thumbprint()},
+        }
     hub.registry.create(device.id, authentication=authentication)
     upper = Applicant(hub, device.id.upper(), device.key, device.certificate)
     ironhub(hub, "device", "disable", device.id)
@@ -186,7 +223,9 @@ async def test_disabled_enrollment_also_refuses_waiting_registrations(hub):
 @pytest.mark.one_node("each node has its own log")
 async def test_one_address_does_not_displace_the_refusals_of_others(hub):
     device = Applicant(hub, new_id(), new_key())
-    with contextlib.closing(http.client.HTTPSConnection(hub.hostname, context=device.context, source_address=("127.0.0.2", 0))) as connection:
+    with contextlib.closing(
+        http.client.HTTPSConnection(hub.hostname, context=device.context, source_address=("127.0.0.2", 0))
+    ) as connection:
         connection.request("PUT", f"/{device.resource}/register", "{}")
         assert connection.getresponse().status == 401
     # An invalid id is refused without a delay.
@@ -240,12 +279,16 @@ async def test_throttled_devices_learn_different_times_to_retry(hub):
 
 async def test_amqp_answers_with_an_operation_and_has_the_result_at_the_poll(hub):
     device = Enrollment(hub).device()
-    client = await Amqp.connect(hub, "PLAIN", f"\0{device.resource}\0{sas.token(device.resource, device.key, 'registration')}".encode())
+    client = await Amqp.connect(
+        hub, "PLAIN", f"\0{device.resource}\0{sas.token(device.resource, device.key, 'registration')}".encode()
+    )
     session = await client.begin()
     requests, responses = await session.sender(device.resource), await session.receiver(device.resource)
 
     async def ask(operation, **properties):
-        await requests.send(message(b"{}", app={"iotdps-operation-type": operation, **properties}, correlation_id=operation))
+        await requests.send(
+            message(b"{}", app={"iotdps-operation-type": operation, **properties}, correlation_id=operation)
+        )
         response = (await responses.receive()).message
         assert response.correlation_id == operation
         return response.app, json.loads(response.body)
@@ -253,7 +296,11 @@ async def test_amqp_answers_with_an_operation_and_has_the_result_at_the_poll(hub
     properties, accepted = await ask("iotdps-register")
     assert (properties["status"], properties["retry-after"], accepted["status"]) == (202, "1", "assigning")
     properties, result = await ask("iotdps-get-operationstatus", **{"iotdps-operation-id": accepted["operationId"]})
-    assert (properties["status"], result["status"], result["registrationState"]["deviceId"]) == (200, "assigned", device.id)
+    assert (properties["status"], result["status"], result["registrationState"]["deviceId"]) == (
+        200,
+        "assigned",
+        device.id,
+    )
     assert (await ask("iotdps-get-registration"))[1]["deviceId"] == device.id
     await client.close()
 
@@ -285,17 +332,23 @@ async def test_device_of_the_hub_may_be_named_registrations(hub):
     await client.disconnect()
 
 
-@pytest.mark.parametrize(("body", "status", "text"), [
-    ("[1]", 400, "JSON object"),
-    ("{", 400, "valid JSON"),
-    ('{"csr": "?"}', 400, "base64"),
-    ('{"csr": "AAAA"}', 400, "does not issue certificates"),
-    ('{"tpm": {"endorsementKey": "AAAA"}}', 400, "TPM attestation is not supported"),
-    (json.dumps({"payload": "x" * 70_000}), 413, "too large"),
-], ids=lambda value: str(value)[:20])
+@pytest.mark.parametrize(
+    ("body", "status", "text"),
+    [
+        ("[1]", 400, "JSON object"),
+        ("{", 400, "valid JSON"),
+        ('{"csr": "?"}', 400, "base64"),
+        ('{"csr": "AAAA"}', 400, "does not issue certificates"),
+        ('{"tpm": {"endorsementKey": "AAAA"}}', 400, "TPM attestation is not supported"),
+        (json.dumps({"payload": "x" * 70_000}), 413, "too large"),
+    ],
+    ids=lambda value: str(value)[:20],
+)
 def test_invalid_request_gets_the_reason(hub, body, status, text):
     answer = Enrollment(hub).device().request("PUT", "/register", body)
-    assert (answer.status, answer.json["errorCode"] // 1000) == (status, status) and text in answer.json["message"], answer
+    assert (answer.status, answer.json["errorCode"] // 1000) == (status, status) and text in answer.json["message"], (
+        answer
+    )
 
 
 def test_id_scope_is_a_setting(hub):

@@ -25,12 +25,16 @@ def register_in_group(hub, group_key):
 def test_python(hub):
     client = DeviceProvisioningClient.from_connection_string(hub.service, connection_verify=hub.ca)
     name, group_name = new_id(), new_id()
-    created = client.enrollment.create_or_update(name, {"registrationId": name, "attestation": {"type": "symmetricKey"}})
+    created = client.enrollment.create_or_update(
+        name, {"registrationId": name, "attestation": {"type": "symmetricKey"}}
+    )
     assert client.enrollment.get_attestation_mechanism(name) == created["attestation"]
     Applicant(hub, name, created["attestation"]["symmetricKey"]["secondaryKey"]).register()
     read = client.enrollment.get(name)
     assert (read["registrationState"]["status"], read["attestation"]["symmetricKey"]["primaryKey"]) == ("assigned", "")
-    updated = client.enrollment.create_or_update(name, {**read, "provisioningStatus": "disabled"}, if_match=read["etag"])
+    updated = client.enrollment.create_or_update(
+        name, {**read, "provisioningStatus": "disabled"}, if_match=read["etag"]
+    )
     assert updated["attestation"] == created["attestation"]
     with pytest.raises(HttpResponseError) as raised:
         client.enrollment.delete(name, if_match=read["etag"])
@@ -57,12 +61,22 @@ def test_node(hub, tmp_path):
     names = [new_id("node") for _ in range(7)]
     several = [{"registrationId": name, "attestation": by_key()} for name in names]
     signed, _, first, second, tpm = run(
-        ["createOrUpdateEnrollmentGroup", {"enrollmentGroupId": "signed", "attestation": by_certificate("signingCertificates", root)}],
+        [
+            "createOrUpdateEnrollmentGroup",
+            {"enrollmentGroupId": "signed", "attestation": by_certificate("signingCertificates", root)},
+        ],
         ["createOrUpdateEnrollmentGroup", {"enrollmentGroupId": "keyed", "attestation": by_key(key)}],
         ["runBulkEnrollmentOperation", {"mode": "create", "enrollments": several[:-1]}],
         ["runBulkEnrollmentOperation", {"mode": "create", "enrollments": several[-2:]}],
-        ["createOrUpdateIndividualEnrollment", {"registrationId": "tpm", "attestation": {"type": "tpm", "tpm": {"endorsementKey": "AA=="}}}])
-    assert signed["result"]["attestation"]["x509"]["signingCertificates"]["primary"]["info"]["sha1Thumbprint"] == root.thumbprint()
+        [
+            "createOrUpdateIndividualEnrollment",
+            {"registrationId": "tpm", "attestation": {"type": "tpm", "tpm": {"endorsementKey": "AA=="}}},
+        ],
+    )
+    assert (
+        signed["result"]["attestation"]["x509"]["signingCertificates"]["primary"]["info"]["sha1Thumbprint"]
+        == root.thumbprint()
+    )
     assert first["result"] == {"isSuccessful": True, "errors": []}
     assert [(one["registrationId"], one["errorCode"]) for one in second["result"]["errors"]] == [(names[-2], 409201)]
     assert tpm["status"] == 400
@@ -78,7 +92,8 @@ def test_node(hub, tmp_path):
         ["deleteDeviceRegistrationState", device],
         ["deleteEnrollmentGroup", "keyed"],
         ["deleteIndividualEnrollment", names[0]],
-        ["getIndividualEnrollment", names[0]])
+        ["getIndividualEnrollment", names[0]],
+    )
     assert "result" in updated and (outdated["status"], missing["status"]) == (412, 404)
     assert keys["result"]["symmetricKey"]["primaryKey"] == key
     assert all(len(page) <= 2 for page in pages["result"])
@@ -97,14 +112,17 @@ def test_java(hub, java, tmp_path):
     name, group_name = new_id(), new_id()
     own = Certificate(tmp_path, name)
     client.createOrUpdateIndividualEnrollment(
-        sdk.configs.IndividualEnrollment(name, sdk.configs.X509Attestation.createFromClientCertificates(own.pem)))
+        sdk.configs.IndividualEnrollment(name, sdk.configs.X509Attestation.createFromClientCertificates(own.pem))
+    )
     read = client.getIndividualEnrollment(name)
     read.setDeviceId(f"{name}-device")
     client.createOrUpdateIndividualEnrollment(read)
     Applicant(hub, name, certificate=own).register()
     assert client.getDeviceRegistrationState(name).getDeviceId() == f"{name}-device"
 
-    group = client.createOrUpdateEnrollmentGroup(sdk.configs.EnrollmentGroup(group_name, sdk.configs.SymmetricKeyAttestation(None, None)))
+    group = client.createOrUpdateEnrollmentGroup(
+        sdk.configs.EnrollmentGroup(group_name, sdk.configs.SymmetricKeyAttestation(None, None))
+    )
     device = register_in_group(hub, group.getAttestation().getPrimaryKey())
     assert client.getEnrollmentGroup(group_name).getEnrollmentGroupId() == group_name
     everything = sdk.configs.QuerySpecificationBuilder("*", "ENROLLMENTS").createSqlQuery()
@@ -140,7 +158,10 @@ def test_command_line(hub):
     device.register()
     shown = json.loads(run("show", name, "--keys").stdout)
     assert shown["attestation"]["symmetricKey"]["primaryKey"] == device.key
-    assert shown["initialTwin"] == {"tags": {"a": 1}, "properties": {"desired": {"b": 2}}} and not shown["capabilities"]["iotEdge"]
+    assert (
+        shown["initialTwin"] == {"tags": {"a": 1}, "properties": {"desired": {"b": 2}}}
+        and not shown["capabilities"]["iotEdge"]
+    )
     assert f"{name}\tenabled\tsymmetricKey" in run("list").stdout
     assert [line.split("\t")[2] for line in run("log", name).stdout.splitlines()] == ["enrollment_disabled", "assigned"]
     assert SCOPE in run("status").stdout
@@ -161,11 +182,22 @@ def test_command_line(hub):
 def export_certificate(certificate):
     """Returns a certificate as Azure shows it: without its content."""
     parsed = certificate.certificate
-    return {"primary": {"certificate": None, "info": {
-        "issuerName": parsed.issuer.rfc4514_string(), "subjectName": parsed.subject.rfc4514_string(), "version": 3,
-        "notBeforeUtc": parsed.not_valid_before_utc.isoformat(), "notAfterUtc": parsed.not_valid_after_utc.isoformat(),
-        "serialNumber": f"{parsed.serial_number:X}", "sha1Thumbprint": certificate.thumbprint(),
-        "sha256Thumbprint": certificate.thumbprint("sha256")}}, "secondary": None}
+    return {
+        "primary": {
+            "certificate": None,
+            "info": {
+                "issuerName": parsed.issuer.rfc4514_string(),
+                "subjectName": parsed.subject.rfc4514_string(),
+                "version": 3,
+                "notBeforeUtc": parsed.not_valid_before_utc.isoformat(),
+                "notAfterUtc": parsed.not_valid_after_utc.isoformat(),
+                "serialNumber": f"{parsed.serial_number:X}",
+                "sha1Thumbprint": certificate.thumbprint(),
+                "sha256Thumbprint": certificate.thumbprint("sha256"),
+            },
+        },
+        "secondary": None,
+    }
 
 
 def test_import_reads_the_output_of_az(hub, tmp_path):
@@ -176,20 +208,37 @@ def test_import_reads_the_output_of_az(hub, tmp_path):
     ironhub(hub, "ca", "create", "second", roots[1].files[0])
 
     def record(attestation, **fields):
-        return {"allocationPolicy": "static", "iotHubs": ["old.azure-devices.net"], "iotHubHostName": None, "etag": '"a"',
-                "attestation": {"symmetricKey": None, "tpm": None, "x509": None, **attestation}, "initialTwin": None, **fields}
+        return {
+            "allocationPolicy": "static",
+            "iotHubs": ["old.azure-devices.net"],
+            "iotHubHostName": None,
+            "etag": '"a"',
+            "attestation": {"symmetricKey": None, "tpm": None, "x509": None, **attestation},
+            "initialTwin": None,
+            **fields,
+        }
 
     def signed(member, certificate):
         return {"type": "x509", "x509": {"caReferences": None, member: export_certificate(certificate)}}
 
-    groups = [record(by_key(key), enrollmentGroupId="imported-keys"),
-              record(signed("signingCertificates", line), enrollmentGroupId="imported-line"),
-              record(signed("signingCertificates", roots[1]), enrollmentGroupId="imported-root")]
-    single = [record(signed("clientCertificates", own), registrationId="own", registrationState={"status": "assigned"}),
-              record(by_key(), registrationId="no-keys"), record({"type": "tpm"}, registrationId="with-tpm")]
+    groups = [
+        record(by_key(key), enrollmentGroupId="imported-keys"),
+        record(signed("signingCertificates", line), enrollmentGroupId="imported-line"),
+        record(signed("signingCertificates", roots[1]), enrollmentGroupId="imported-root"),
+    ]
+    single = [
+        record(signed("clientCertificates", own), registrationId="own", registrationState={"status": "assigned"}),
+        record(by_key(), registrationId="no-keys"),
+        record({"type": "tpm"}, registrationId="with-tpm"),
+    ]
     text = "\n".join(json.dumps(one, indent=2) for one in [*groups, single])
     report = ironhub(hub, "enrollment", "import", "-", text=text, status=1).stderr
-    for expected in ("imported 4,", "no-keys: the keys are missing", "TPM attestation is not supported", "old.azure-devices.net is not linked"):
+    for expected in (
+        "imported 4,",
+        "no-keys: the keys are missing",
+        "TPM attestation is not supported",
+        "old.azure-devices.net is not linked",
+    ):
         assert expected in report
     register_in_group(hub, key)
     Applicant(hub, "own", certificate=own).register()

@@ -19,7 +19,11 @@ async def test_devices_of_a_group_leave_connections_for_other_clients(new_hub):
         device = group.device()
         device.register()
         client = await Mqtt.open(hub)
-        client.send_connect(device.id, f"localhost/{device.id}/?api-version=2021-04-12", sas.token(f"localhost/devices/{device.id}", device.key))
+        client.send_connect(
+            device.id,
+            f"localhost/{device.id}/?api-version=2021-04-12",
+            sas.token(f"localhost/devices/{device.id}", device.key),
+        )
         if await client.return_code() != 0:
             break
         clients.append(client)

@@ -13,7 +13,8 @@ class HttpsDevice:
         path = "/devices/" + urllib.parse.quote(identity.id, safe="")
         self.path = path + (f"/modules/{identity.module}" if identity.module else "")
         self.connection = http.client.HTTPSConnection(
-            identity.hub.hostname, 443, timeout=60, context=ssl.create_default_context(cafile=identity.hub.ca))
+            identity.hub.hostname, 443, timeout=60, context=ssl.create_default_context(cafile=identity.hub.ca)
+        )
 
     def request(self, method, path, body=None, query="", **headers):
         """Returns (status, headers, body) of the response."""

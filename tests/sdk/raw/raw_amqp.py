@@ -116,8 +116,9 @@ class Amqp:
         assert header == AMQP, header
         self.start()
         limit = None if max_frame_size is None else UInt(max_frame_size)
-        self.perform(0, OPEN, "raw-" + hex(id(self)), hostname, limit, UShort(channel_max),
-                     None if idle is None else UInt(idle))
+        self.perform(
+            0, OPEN, "raw-" + hex(id(self)), hostname, limit, UShort(channel_max), None if idle is None else UInt(idle)
+        )
         return await self.within(asyncio.shield(self.opened), "an open")
 
     def start(self):
@@ -202,8 +203,12 @@ class Session:
         self.connection.perform(self.channel, code, *fields)
 
     def fail(self, error):
-        for future in [self.ended, *self.unsettled.values(), *(link.attached for link in self.links),
-                       *(link.detached for link in self.links)]:
+        for future in [
+            self.ended,
+            *self.unsettled.values(),
+            *(link.attached for link in self.links),
+            *(link.detached for link in self.links),
+        ]:
             if not future.done():
                 future.set_exception(error)
                 future.exception()
@@ -234,8 +239,21 @@ class Session:
             else:
                 self.dispositions.append((number, settled, state))
 
-    async def attach(self, name, receives, address, local_address=None, snd=None, rcv=None, properties=None, largest=None,
-                     refused=False, credit=100, filters=None, capability=None):
+    async def attach(
+        self,
+        name,
+        receives,
+        address,
+        local_address=None,
+        snd=None,
+        rcv=None,
+        properties=None,
+        largest=None,
+        refused=False,
+        credit=100,
+        filters=None,
+        capability=None,
+    ):
         """Attaches a link to or from an address. Fails if the hub refuses it. With `refused` it must do so, and the
         result is the hub's detach: (closed, error).
 
@@ -245,12 +263,22 @@ class Session:
         self.links.append(link)
         source, target = (address, local_address) if receives else (local_address, address)
         self.perform(
-            ATTACH, name, link.handle, receives, None if snd is None else UByte(snd),
+            ATTACH,
+            name,
+            link.handle,
+            receives,
+            None if snd is None else UByte(snd),
             None if rcv is None else UByte(rcv),
             Described(0x28, [source, None, None, None, None, None, None, filters] if filters else [source]),
-            Described(0x29, [target]), None, None,
-            None if receives else UInt(0), largest, None, None if capability is None else Symbol(capability),
-            None if properties is None else {Symbol(key): value for key, value in properties.items()})
+            Described(0x29, [target]),
+            None,
+            None,
+            None if receives else UInt(0),
+            largest,
+            None,
+            None if capability is None else Symbol(capability),
+            None if properties is None else {Symbol(key): value for key, value in properties.items()},
+        )
         await self.connection.within(asyncio.shield(link.attached), f"an attach of {address}")
         if refused:
             return await self.connection.within(asyncio.shield(link.detached), f"a detach of {address}")

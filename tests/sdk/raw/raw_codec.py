@@ -52,8 +52,14 @@ class Described:
 
 
 FIXED = {
-    UByte: (0x50, ">B"), UShort: (0x60, ">H"), UInt: (0x70, ">I"), ULong: (0x80, ">Q"), Int: (0x71, ">i"),
-    Long: (0x81, ">q"), Timestamp: (0x83, ">q"), float: (0x82, ">d"),
+    UByte: (0x50, ">B"),
+    UShort: (0x60, ">H"),
+    UInt: (0x70, ">I"),
+    ULong: (0x80, ">Q"),
+    Int: (0x71, ">i"),
+    Long: (0x81, ">q"),
+    Timestamp: (0x83, ">q"),
+    float: (0x82, ">d"),
 }
 
 
@@ -101,15 +107,32 @@ def encode(value):
 
 
 READ = {
-    0x50: (">B", UByte), 0x51: (">b", int), 0x60: (">H", UShort), 0x61: (">h", int), 0x70: (">I", UInt),
+    0x50: (">B", UByte),
+    0x51: (">b", int),
+    0x60: (">H", UShort),
+    0x61: (">h", int),
+    0x70: (">I", UInt),
     0x52: (">B", UInt),
-    0x80: (">Q", ULong), 0x53: (">B", ULong), 0x71: (">i", Int), 0x54: (">b", Int), 0x81: (">q", Long),
+    0x80: (">Q", ULong),
+    0x53: (">B", ULong),
+    0x71: (">i", Int),
+    0x54: (">b", Int),
+    0x81: (">q", Long),
     0x55: (">b", Long),
-    0x83: (">q", Timestamp), 0x72: (">f", float), 0x82: (">d", float), 0x56: (">B", bool),
+    0x83: (">q", Timestamp),
+    0x72: (">f", float),
+    0x82: (">d", float),
+    0x56: (">B", bool),
 }
 CONSTANT = {0x40: None, 0x41: True, 0x42: False, 0x43: UInt(0), 0x44: ULong(0)}
-VARIABLE = {0xA0: bytes, 0xB0: bytes, 0xA1: lambda b: b.decode(), 0xB1: lambda b: b.decode(),
-            0xA3: lambda b: Symbol(b.decode("ascii")), 0xB3: lambda b: Symbol(b.decode("ascii"))}
+VARIABLE = {
+    0xA0: bytes,
+    0xB0: bytes,
+    0xA1: lambda b: b.decode(),
+    0xB1: lambda b: b.decode(),
+    0xA3: lambda b: Symbol(b.decode("ascii")),
+    0xB3: lambda b: Symbol(b.decode("ascii")),
+}
 
 
 def decode(data, at=0):

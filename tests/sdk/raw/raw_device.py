@@ -22,14 +22,17 @@ class Cbs:
 
     @classmethod
     async def open(cls, session):
-        return cls(await session.sender("$cbs", "cbs-out", local_address="cbs"),
-                   await session.receiver("$cbs", "cbs-in", local_address="cbs"))
+        return cls(
+            await session.sender("$cbs", "cbs-out", local_address="cbs"),
+            await session.receiver("$cbs", "cbs-in", local_address="cbs"),
+        )
 
     async def ask(self, body=b"", value=None, app=None, message_id=None):
         """Sends a request; returns (status-code, status-description) of the reply."""
         message_id = ULong(next(ids)) if message_id is None else message_id
-        state = await self.sender.send(message(body, value=value, app=app, message_id=message_id, to="$cbs",
-                                               reply_to="cbs"))
+        state = await self.sender.send(
+            message(body, value=value, app=app, message_id=message_id, to="$cbs", reply_to="cbs")
+        )
         assert state.descriptor == ACCEPTED, state
         delivery = await self.receiver.receive()
         if not delivery.settled:
@@ -76,8 +79,10 @@ class RawDevice:
 
     async def pair(self, path, **options):
         """Attaches sender and receiver for `twin` or `methods/devicebound`."""
-        properties = {"com.microsoft:api-version": "2021-04-12",
-                      "com.microsoft:channel-correlation-id": f"{path.split('/')[0]}:{uuid.uuid4()}"}
+        properties = {
+            "com.microsoft:api-version": "2021-04-12",
+            "com.microsoft:channel-correlation-id": f"{path.split('/')[0]}:{uuid.uuid4()}",
+        }
         address = f"/devices/{self.id}/{path}"
         receiver = await self.session.receiver(address, properties=properties, **options)
         return await self.session.sender(address, properties=properties, **options), receiver

@@ -56,8 +56,18 @@ class Consumer:
     def address(self, partition, group="$Default", entity=None):
         return f"{entity or self.entity}/ConsumerGroups/{group}/Partitions/{partition}"
 
-    async def receiver(self, partition, selector=EARLIEST, group="$Default", entity=None, epoch=None, name=None,
-                       session=None, described=SELECTOR, **options):
+    async def receiver(
+        self,
+        partition,
+        selector=EARLIEST,
+        group="$Default",
+        entity=None,
+        epoch=None,
+        name=None,
+        session=None,
+        described=SELECTOR,
+        **options,
+    ):
         """Attaches a receiver. `selector` is the text of the filter, or the whole filter."""
         if isinstance(selector, str):
             selector = Described(described, selector) if described else selector
@@ -68,14 +78,22 @@ class Consumer:
         if name is not None:
             properties["com.microsoft:receiver-name"] = name
         return await (session or self.session).receiver(
-            self.address(partition, group, entity), name=f"receiver-{next(names)}", filters=filters,
-            properties=properties or None, snd=0, rcv=0, **options)
+            self.address(partition, group, entity),
+            name=f"receiver-{next(names)}",
+            filters=filters,
+            properties=properties or None,
+            snd=0,
+            rcv=0,
+            **options,
+        )
 
     async def ask(self, message_id=None, body=None, **app):
         """Sends a management request; returns the reply."""
         if self.management is None:
-            self.management = (await self.session.sender("$management"),
-                               await self.session.receiver("$management", local_address=str(uuid.uuid4())))
+            self.management = (
+                await self.session.sender("$management"),
+                await self.session.receiver("$management", local_address=str(uuid.uuid4())),
+            )
         sender, receiver = self.management
         message_id = str(uuid.uuid4()) if message_id is None else message_id
         state = await sender.send(message(body or b"[]", app=app, message_id=message_id))

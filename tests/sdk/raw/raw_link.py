@@ -94,8 +94,18 @@ class Link:
 
     def flow(self, credit, drain=None):
         session = self.session
-        session.perform(FLOW, UInt(session.received), UInt(100_000), UInt(session.next_delivery), UInt(100_000),
-                        self.handle, UInt(self.count), UInt(credit), None, drain)
+        session.perform(
+            FLOW,
+            UInt(session.received),
+            UInt(100_000),
+            UInt(session.next_delivery),
+            UInt(100_000),
+            self.handle,
+            UInt(self.count),
+            UInt(credit),
+            None,
+            drain,
+        )
 
     async def receive(self):
         """Waits for the next delivery."""

@@ -72,9 +72,17 @@ async def update_twin(hub, device_id, desired=None, tags=None, etag="*", method=
 
 async def invoke(hub, device_id, name, payload=None, response=30, connect=0):
     """Calls a direct method; returns the response."""
-    return await request(hub, "POST", f"/twins/{device_id}/methods", {
-        "methodName": name, "payload": payload, "responseTimeoutInSeconds": response,
-        "connectTimeoutInSeconds": connect})
+    return await request(
+        hub,
+        "POST",
+        f"/twins/{device_id}/methods",
+        {
+            "methodName": name,
+            "payload": payload,
+            "responseTimeoutInSeconds": response,
+            "connectTimeoutInSeconds": connect,
+        },
+    )
 
 
 def policy(hub, name="service"):

@@ -34,8 +34,15 @@ class WebSocket:
         """Sends an upgrade request. Fails unless the response has this status."""
         reader, writer = await tls(hub, 443, certificate)
         key = base64.b64encode(os.urandom(16)).decode()
-        lines = [f"GET {path} HTTP/1.1", "Host: localhost", "Upgrade: websocket", "Connection: Upgrade",
-                 f"Sec-WebSocket-Key: {key}", "Sec-WebSocket-Version: 13", *headers]
+        lines = [
+            f"GET {path} HTTP/1.1",
+            "Host: localhost",
+            "Upgrade: websocket",
+            "Connection: Upgrade",
+            f"Sec-WebSocket-Key: {key}",
+            "Sec-WebSocket-Version: 13",
+            *headers,
+        ]
         if protocol:
             lines.append(f"Sec-WebSocket-Protocol: {protocol}")
         writer.write(("\r\n".join(lines) + "\r\n\r\n").encode())

@@ -18,8 +18,16 @@ from waiting import until
 
 async def test_c2d_message_has_all_fields_with_their_types(hub, device):
     service, raw = await Service.connect(hub), await RawDevice.connect(device)
-    await service.send(device.id, b"body", {"k": "v", "iothub-ack": "full"}, message_id="m1", correlation_id="c1",
-                       user_id=b"u", content_type="application/json", content_encoding="utf-8")
+    await service.send(
+        device.id,
+        b"body",
+        {"k": "v", "iothub-ack": "full"},
+        message_id="m1",
+        correlation_id="c1",
+        user_id=b"u",
+        content_type="application/json",
+        content_encoding="utf-8",
+    )
     link = await raw.c2d()
     delivery = await link.receive()
     assert len(delivery.tag) == 16 and not delivery.settled
@@ -29,8 +37,12 @@ async def test_c2d_message_has_all_fields_with_their_types(hub, device):
     assert received.to == f"/devices/{device.id}/messages/devicebound"
     assert (received.content_type, received.content_encoding) == ("application/json", "utf-8")
     assert received.app == {"k": "v", "iothub-ack": "full"}
-    for name, kind in [("iothub-enqueuedtime", Timestamp), ("iothub-deliverycount", UByte),
-                       ("x-opt-sequence-number", ULong), ("x-opt-lock-token", str)]:
+    for name, kind in [
+        ("iothub-enqueuedtime", Timestamp),
+        ("iothub-deliverycount", UByte),
+        ("x-opt-sequence-number", ULong),
+        ("x-opt-lock-token", str),
+    ]:
         assert type(received.annotations[name]) is kind, (name, received.annotations)
     assert received.annotations["x-opt-lock-token"] == delivery.lock
     link.settle(delivery)
@@ -99,7 +111,8 @@ async def test_detached_link_releases_its_messages(hub, device):
     assert [one.message.body for one in after] == [b"0", b"1", b"2"], "the order must not change"
     assert not {one.tag for one in before} & {one.tag for one in after}
     assert [one.message.annotations["iothub-deliverycount"] for one in after] == [
-        one.message.annotations["iothub-deliverycount"] + 1 for one in before]
+        one.message.annotations["iothub-deliverycount"] + 1 for one in before
+    ]
     raw.connection.abort()
     raw = await RawDevice.connect(device)
     link = await raw.c2d()
@@ -155,14 +168,19 @@ async def test_twin_over_amqp(hub, device):
         assert notifications.pop() == (2, {"early": 1, "$version": 2})
     while not notifications or notifications[-1][0] < 4:
         notifications.append(await twin.notification())
-    assert notifications == [(3, {"n": 1, "nothing": None, "$version": 3}), (4, {"n": 2, "nothing": None, "$version": 4})]
+    assert notifications == [
+        (3, {"n": 1, "nothing": None, "$version": 3}),
+        (4, {"n": 2, "nothing": None, "$version": 4}),
+    ]
     assert (await twin.patch({"x": 1}, version=Long(2)))[0] == 412, "the version is outdated"
     assert (await twin.patch({"x": 1}, version=Long(3)))[:2] == (204, 4)
     await twin.subscribe("DELETE")
     await update_twin(hub, device.id, {"n": 3})
     document = await twin.get()
-    assert document == {"desired": {"early": 1, "n": 3, "$version": 5},
-                        "reported": {"a": {"b": 1}, "x": 1, "$version": 4}}
+    assert document == {
+        "desired": {"early": 1, "n": 3, "$version": 5},
+        "reported": {"a": {"b": 1}, "x": 1, "$version": 4},
+    }
     assert twin.notifications == []
     await raw.close()
 

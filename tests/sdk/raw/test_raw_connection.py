@@ -58,8 +58,12 @@ async def test_takeover_detaches_all_links(hub, device):
 
 async def test_sasl_plain_with_an_invalid_token_is_refused(hub, device):
     other = hub.device(device.id + "-x")
-    for login in (f"\0{device.id}@sas.localhost\0{other.token()}", f"\0{device.id}@sas.localhost\0nonsense",
-                  f"\0nobody@sas.localhost\0{device.token()}", "no zeros"):
+    for login in (
+        f"\0{device.id}@sas.localhost\0{other.token()}",
+        f"\0{device.id}@sas.localhost\0nonsense",
+        f"\0nobody@sas.localhost\0{device.token()}",
+        "no zeros",
+    ):
         connection = await Amqp.dial(hub)
         assert await connection.authenticate("PLAIN", login.encode()) in (1, None), login
         assert await connection.within(connection.reader.read(), "the end") == b""
@@ -68,9 +72,28 @@ async def test_sasl_plain_with_an_invalid_token_is_refused(hub, device):
 def self_signed(directory, name):
     """Creates a self-signed certificate. Returns (certificate file, key file, SHA-256 thumbprint)."""
     cert, key = directory / f"{name}.pem", directory / f"{name}.key"
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
-                    "-subj", f"/CN={name}", "-days", "2", "-keyout", key, "-out", cert], check=True,
-                    capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:prime256v1",
+            "-nodes",
+            "-subj",
+            f"/CN={name}",
+            "-days",
+            "2",
+            "-keyout",
+            key,
+            "-out",
+            cert,
+        ],
+        check=True,
+        capture_output=True,
+    )
     der = subprocess.run(["openssl", "x509", "-in", cert, "-outform", "DER"], check=True, capture_output=True).stdout
     return str(cert), str(key), hashlib.sha256(der).hexdigest().upper()
 
@@ -80,8 +103,13 @@ def self_signed(directory, name):
 async def test_device_connects_with_its_certificate(hub, tmp_path, sasl, websocket):
     name = f"x509-{sasl}-{websocket}"
     cert, key, thumbprint = self_signed(tmp_path, name)
-    hub.registry.create(name, authentication={
-        "type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": thumbprint, "secondaryThumbprint": ""}})
+    hub.registry.create(
+        name,
+        authentication={
+            "type": "selfSigned",
+            "x509Thumbprint": {"primaryThumbprint": thumbprint, "secondaryThumbprint": ""},
+        },
+    )
     connection = await Amqp.connect(hub, sasl, certificate=(cert, key), websocket=websocket)
     raw = RawDevice(await connection.begin(), name)
     assert (await (await raw.telemetry()).send(message(b"by certificate"))).descriptor == ACCEPTED
@@ -91,8 +119,13 @@ async def test_device_connects_with_its_certificate(hub, tmp_path, sasl, websock
 
 async def test_certificate_with_another_thumbprint_is_refused(hub, tmp_path):
     _, _, thumbprint = self_signed(tmp_path, "right")
-    hub.registry.create("x509-wrong", authentication={
-        "type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": thumbprint, "secondaryThumbprint": ""}})
+    hub.registry.create(
+        "x509-wrong",
+        authentication={
+            "type": "selfSigned",
+            "x509Thumbprint": {"primaryThumbprint": thumbprint, "secondaryThumbprint": ""},
+        },
+    )
     cert, key, _ = self_signed(tmp_path, "x509-wrong")
     connection = await Amqp.connect(hub, None, certificate=(cert, key))
     session = await connection.begin()
@@ -113,8 +146,11 @@ async def test_cbs_reply_returns_the_message_id_with_its_type(hub, device):
 async def test_token_audiences_of_all_sdks_are_accepted(hub, device):
     connection = await Amqp.connect(hub)
     cbs = await Cbs.open(await connection.begin())
-    for audience in (f"localhost/devices/{device.id}", f"localhost%2Fdevices%2F{device.id}",
-                     f"LOCALHOST/devices/{device.id}"):
+    for audience in (
+        f"localhost/devices/{device.id}",
+        f"localhost%2Fdevices%2F{device.id}",
+        f"LOCALHOST/devices/{device.id}",
+    ):
         assert await cbs.put(audience, device.token()) == 200, audience
     await connection.close()
 
@@ -123,9 +159,11 @@ async def test_links_except_cbs_require_a_token(hub, device):
     connection = await Amqp.connect(hub)
     session = await connection.begin()
     await Cbs.open(session)
-    for kind, address in [("sender", f"/devices/{device.id}/messages/events"),
-                          ("receiver", f"/devices/{device.id}/messages/devicebound"),
-                          ("sender", f"/devices/{device.id}/twin")]:
+    for kind, address in [
+        ("sender", f"/devices/{device.id}/messages/events"),
+        ("receiver", f"/devices/{device.id}/messages/devicebound"),
+        ("sender", f"/devices/{device.id}/twin"),
+    ]:
         _, error = await getattr(session, kind)(address, refused=True)
         assert error[0] == "amqp:unauthorized-access", (address, error)
     assert not connection.closed.is_set()

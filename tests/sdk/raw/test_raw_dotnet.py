@@ -33,8 +33,12 @@ async def test_event_consumer_filters(hub, device):
 async def test_attach_of_a_refused_link_has_no_source_or_target(hub):
     """With a source or target, Microsoft.Azure.Amqp completes the attach and ignores the error in the detach."""
     consumer = await Consumer.connect(hub)
-    for receives, address in [(True, "nowhere"), (False, "nowhere"), (True, consumer.address("99")),
-                              (False, consumer.entity)]:
+    for receives, address in [
+        (True, "nowhere"),
+        (False, "nowhere"),
+        (True, consumer.address("99")),
+        (False, consumer.entity),
+    ]:
         frames = []
         handle = consumer.connection.handle
 
@@ -55,8 +59,11 @@ async def test_properties_of_a_consumers_attach_are_accepted(hub):
     consumer = await Consumer.connect(hub)
     properties = {"com.microsoft:timeout": UInt(60_000), "com.microsoft:entity-type": Int(7)}
     link = await consumer.session.receiver(
-        consumer.address("0"), properties=properties, filters={Symbol(SELECTOR): Described(FILTER_CODE, "@latest")},
-        refused=True)
+        consumer.address("0"),
+        properties=properties,
+        filters={Symbol(SELECTOR): Described(FILTER_CODE, "@latest")},
+        refused=True,
+    )
     assert link[1][0] == "com.microsoft:argument-error", "the filter is invalid"
     await consumer.session.receiver(consumer.address("0"), properties=properties, name="good")
     await consumer.close()
@@ -79,7 +86,10 @@ def test_an_edge_deployment(hub):
     hub.registry.create("dotnet-edge", capabilities={"iotEdge": True})
     agent = {"schemaVersion": "1.0", "runtime": {}, "systemModules": {}, "modules": {"m": {"version": "1"}}}
     modules = {"$edgeAgent": {"properties.desired": agent}, "m": {"properties.desired": {"x": 1}}}
-    answer = hub.registry.request("POST", "/devices/dotnet-edge/applyConfigurationContent",
-                                  {"modulesContent": modules, "moduleContent": {}, "deviceContent": {}})
+    answer = hub.registry.request(
+        "POST",
+        "/devices/dotnet-edge/applyConfigurationContent",
+        {"modulesContent": modules, "moduleContent": {}, "deviceContent": {}},
+    )
     assert answer.status == 204, answer
     assert hub.registry.request("GET", "/twins/dotnet-edge/modules/m").json["properties"]["desired"]["x"] == 1

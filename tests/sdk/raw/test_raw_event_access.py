@@ -22,14 +22,17 @@ def partition(hub):
 
 async def test_reading_events_requires_service_connect_and_a_matching_scope(hub, partition):
     connection = sas.parse(hub.settings["IRONHUB_POLICY_SERVICE_CONNECTION_STRING"])
-    policies = {name: sas.parse(hub.settings[f"IRONHUB_POLICY_{name.upper()}_CONNECTION_STRING"])
-                for name in ("service", "device", "registryread", "registryreadwrite")
-                if f"IRONHUB_POLICY_{name.upper()}_CONNECTION_STRING" in hub.settings}
+    policies = {
+        name: sas.parse(hub.settings[f"IRONHUB_POLICY_{name.upper()}_CONNECTION_STRING"])
+        for name in ("service", "device", "registryread", "registryreadwrite")
+        if f"IRONHUB_POLICY_{name.upper()}_CONNECTION_STRING" in hub.settings
+    }
     assert connection and len(policies) >= 2, list(hub.settings)
     entity = eventhub.entity(hub)
     for name, parts in policies.items():
-        policy_token = sas.token(f"sb://localhost/{entity}", parts["SharedAccessKey"], parts["SharedAccessKeyName"],
-                         raw_key=True)
+        policy_token = sas.token(
+            f"sb://localhost/{entity}", parts["SharedAccessKey"], parts["SharedAccessKeyName"], raw_key=True
+        )
         consumer = await Consumer.connect(hub, put=policy_token)
         if name == "service":
             assert sequence_number(await (await consumer.receiver(partition)).receive()) == 0
@@ -41,17 +44,23 @@ async def test_reading_events_requires_service_connect_and_a_matching_scope(hub,
                 # link.
                 for address in ("/messages/devicebound", "/messages/serviceBound/feedback"):
                     closed, error = await getattr(consumer.session, role)(
-                        address, name=f"{role}{address}", refused=True)
+                        address, name=f"{role}{address}", refused=True
+                    )
                     assert closed and error[0] == "amqp:unauthorized-access", (name, role, address, error)
             reply = await consumer.ask(
-                operation="READ", type="com.microsoft:eventhub", name=entity, security_token=policy_token)
+                operation="READ", type="com.microsoft:eventhub", name=entity, security_token=policy_token
+            )
             assert int(reply.app["status-code"]) == 401, (name, reply.app)
         await consumer.close()
     # A token's scope can be one partition. A token for another entity authorizes nothing.
-    for scope, allowed in [(f"sb://localhost/{entity}/ConsumerGroups/$Default/Partitions/{partition}", True),
-                           ("localhost/messages/events", True), ("localhost", True),
-                           (f"sb://localhost/{entity}/ConsumerGroups/other", False),
-                           ("sb://localhost/other", False), ("localhost/devices", False)]:
+    for scope, allowed in [
+        (f"sb://localhost/{entity}/ConsumerGroups/$Default/Partitions/{partition}", True),
+        ("localhost/messages/events", True),
+        ("localhost", True),
+        (f"sb://localhost/{entity}/ConsumerGroups/other", False),
+        ("sb://localhost/other", False),
+        ("localhost/devices", False),
+    ]:
         consumer = await Consumer.connect(hub, put=token(hub, scope))
         if allowed:
             assert sequence_number(await (await consumer.receiver(partition)).receive()) == 0, scope

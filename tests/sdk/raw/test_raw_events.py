@@ -12,8 +12,10 @@ from raw_codec import Described, Int, Long, Symbol, Timestamp, ULong
 from raw_events import EARLIEST, METRICS, SELECTOR_CODE, Consumer, enqueued, sequence_number, token
 
 PATHS = pytest.mark.parametrize(
-    "websocket", [False, "/$iothub/websocket", "/$servicebus/websocket", "/$servicebus/websocket/"],
-    ids=["amqp", "iothub", "servicebus", "slash"])
+    "websocket",
+    [False, "/$iothub/websocket", "/$servicebus/websocket", "/$servicebus/websocket/"],
+    ids=["amqp", "iothub", "servicebus", "slash"],
+)
 
 
 @pytest.fixture(scope="module")
@@ -34,13 +36,13 @@ def partition(hub, writer):
 @PATHS
 async def test_event_has_all_fields_with_their_types(hub, device, websocket):
     client = await Mqtt.connect(device)
-    await client.send_acked(
-        device.topic + "$.mid=m1&$.cid=c1&$.ct=application%2Fjson&$.ce=utf-8&k=v&n=5", b'{"a": 1}')
+    await client.send_acked(device.topic + "$.mid=m1&$.cid=c1&$.ct=application%2Fjson&$.ce=utf-8&k=v&n=5", b'{"a": 1}')
     await client.disconnect()
     found = (await asyncio.to_thread(eventhub.wait_for, hub, device.id, 1))[0]
     consumer = await Consumer.connect(hub, websocket=websocket)
     link = await consumer.receiver(
-        found["partition"], f"amqp.annotation.x-opt-sequence-number >= '{found['sequence']}'")
+        found["partition"], f"amqp.annotation.x-opt-sequence-number >= '{found['sequence']}'"
+    )
     assert link.fields[3] == 1, "snd-settle-mode settled"
     assert link.fields[9] == 0 and link.fields[10] > 0, "initial-delivery-count and max-message-size"
     assert link.fields[5].value[7], "the hub must return the filter"
@@ -50,10 +52,17 @@ async def test_event_has_all_fields_with_their_types(hub, device, websocket):
     received = delivery.message
     assert received.sections == [0x72, 0x73, 0x74, 0x75]
     assert all(type(key) is Symbol for key in received.annotations)
-    types = {"x-opt-sequence-number": Long, "x-opt-offset": str, "x-opt-enqueued-time": Timestamp,
-             "x-opt-partition-key": str, "iothub-connection-device-id": str,
-             "iothub-connection-auth-generation-id": str, "iothub-connection-auth-method": str,
-             "iothub-enqueuedtime": Timestamp, "iothub-message-source": str}
+    types = {
+        "x-opt-sequence-number": Long,
+        "x-opt-offset": str,
+        "x-opt-enqueued-time": Timestamp,
+        "x-opt-partition-key": str,
+        "iothub-connection-device-id": str,
+        "iothub-connection-auth-generation-id": str,
+        "iothub-connection-auth-method": str,
+        "iothub-enqueuedtime": Timestamp,
+        "iothub-message-source": str,
+    }
     assert {key: type(value) for key, value in received.annotations.items()} == types
     assert (received.message_id, received.correlation_id, received.to) == ("m1", "c1", None)
     assert (received.content_type, received.content_encoding) == ("application/json", "utf-8")
@@ -72,8 +81,11 @@ async def test_runtime_metrics_are_delivery_annotations(hub, partition):
     assert delivery.message.sections[0] == 0x71
     found = delivery.message.delivery_annotations
     assert {str(key): type(value) for key, value in found.items()} == {
-        "last_enqueued_sequence_number": Long, "last_enqueued_offset": str, "last_enqueued_time_utc": Timestamp,
-        "runtime_info_retrieval_time_utc": Timestamp}
+        "last_enqueued_sequence_number": Long,
+        "last_enqueued_offset": str,
+        "last_enqueued_time_utc": Timestamp,
+        "runtime_info_retrieval_time_utc": Timestamp,
+    }
     assert found["last_enqueued_sequence_number"] >= 9
     other = await consumer.receiver(partition, capability="com.microsoft:georeplication")
     assert not other.fields[11] and (await other.receive()).message.sections[0] == 0x72
@@ -88,14 +100,22 @@ async def test_all_start_positions_are_supported(hub, writer, partition):
     offset = events[4].message.annotations["x-opt-offset"]
     after = next((n for n, event in enumerate(events) if enqueued(event) > enqueued(events[4])), 10)
     rows = [
-        (None, 0), (EARLIEST, 0), ("amqp.annotation.x-opt-offset >= '-1'", 0), ("amqp.annotation.x-opt-offset > -1", 0),
-        (f"amqp.annotation.x-opt-offset > '{offset}'", 5), (f"amqp.annotation.x-opt-offset >= '{offset}'", 4),
-        ("amqp.annotation.x-opt-sequence-number > '5'", 6), ("amqp.annotation.x-opt-sequence-number >= '5'", 5),
-        ("amqp.annotation.x-opt-sequence-number > 5", 6), ("amqp.annotation.x-opt-sequence-number > '-1'", 0),
-        ("amqp.annotation.x-opt-sequence-number>'5'", 6), ("amqp.annotation.x-opt-sequence-number >='5'", 5),
+        (None, 0),
+        (EARLIEST, 0),
+        ("amqp.annotation.x-opt-offset >= '-1'", 0),
+        ("amqp.annotation.x-opt-offset > -1", 0),
+        (f"amqp.annotation.x-opt-offset > '{offset}'", 5),
+        (f"amqp.annotation.x-opt-offset >= '{offset}'", 4),
+        ("amqp.annotation.x-opt-sequence-number > '5'", 6),
+        ("amqp.annotation.x-opt-sequence-number >= '5'", 5),
+        ("amqp.annotation.x-opt-sequence-number > 5", 6),
+        ("amqp.annotation.x-opt-sequence-number > '-1'", 0),
+        ("amqp.annotation.x-opt-sequence-number>'5'", 6),
+        ("amqp.annotation.x-opt-sequence-number >='5'", 5),
         (f"amqp.annotation.x-opt-enqueued-time > '{enqueued(events[4])}'", after),
         (f"amqp.annotation.x-opt-enqueuedtimeutc > {enqueued(events[4])}", after),
-        ("amqp.annotation.x-opt-enqueued-time > '0'", 0), ("amqp.annotation.x-opt-enqueuedtimeutc > 1", 0),
+        ("amqp.annotation.x-opt-enqueued-time > '0'", 0),
+        ("amqp.annotation.x-opt-enqueuedtimeutc > 1", 0),
     ]
     for selector, expected in rows:
         for described in ("apache.org:selector-filter:string", SELECTOR_CODE, "another:name", None):
@@ -104,10 +124,15 @@ async def test_all_start_positions_are_supported(hub, writer, partition):
                 assert sequence_number(await link.receive()) == expected, (selector, described)
             await link.detach()
     last = (await asyncio.to_thread(eventhub.last_numbers, hub))[partition]
-    latest = [await consumer.receiver(partition, selector) for selector in (
-        "amqp.annotation.x-opt-offset > '@latest'", "amqp.annotation.x-opt-offset >= '@latest'",
-        f"amqp.annotation.x-opt-enqueued-time > '{enqueued(events[9]) + 3_600_000}'",
-        f"amqp.annotation.x-opt-sequence-number > '{last}'")]
+    latest = [
+        await consumer.receiver(partition, selector)
+        for selector in (
+            "amqp.annotation.x-opt-offset > '@latest'",
+            "amqp.annotation.x-opt-offset >= '@latest'",
+            f"amqp.annotation.x-opt-enqueued-time > '{enqueued(events[9]) + 3_600_000}'",
+            f"amqp.annotation.x-opt-sequence-number > '{last}'",
+        )
+    ]
     await asyncio.to_thread(eventhub.send, writer, 1)
     for link in latest:
         assert sequence_number(await link.receive()) == last + 1, link.name
@@ -118,17 +143,23 @@ async def test_invalid_positions_are_refused(hub, partition):
     consumer = await Consumer.connect(hub)
     argument, kind = "com.microsoft:argument-error", "amqp:not-allowed"
     rows = [
-        ("", argument), ("color = 'red'", argument), ("amqp.annotation.x-opt-offset", argument),
-        ("amqp.annotation.x-opt-offset < '5'", argument), ("amqp.annotation.x-opt-offset > 'abc'", argument),
-        ("amqp.annotation.x-opt-offset > '5", argument), ("amqp.annotation.x-opt-nothing > '5'", argument),
-        ("amqp.annotation.x-opt-offset > '5' OR 1=1", argument), ("x" * 5000, argument),
+        ("", argument),
+        ("color = 'red'", argument),
+        ("amqp.annotation.x-opt-offset", argument),
+        ("amqp.annotation.x-opt-offset < '5'", argument),
+        ("amqp.annotation.x-opt-offset > 'abc'", argument),
+        ("amqp.annotation.x-opt-offset > '5", argument),
+        ("amqp.annotation.x-opt-nothing > '5'", argument),
+        ("amqp.annotation.x-opt-offset > '5' OR 1=1", argument),
+        ("x" * 5000, argument),
         ("amqp.annotation.x-opt-sequence-number > '1.5'", argument),
         ("amqp.annotation.x-opt-offset > '99999999999999999999999999'", argument),
         # Positions after the end, for example those of another hub.
         ("amqp.annotation.x-opt-offset > '99999999999'", argument),
         ("amqp.annotation.x-opt-sequence-number > '99999999999'", argument),
         (Described("apache.org:selector-filter:string", Int(5)), kind),
-        (Long(5), kind), ({"a": "b"}, kind),
+        (Long(5), kind),
+        ({"a": "b"}, kind),
     ]
     wrong = {}
     for selector, expected in rows:
@@ -192,17 +223,20 @@ async def test_receiver_with_the_highest_epoch_wins(hub, partition):
                 assert condition == stolen
                 assert text.startswith(
                     f"New receiver '{name}' with higher epoch of '{epoch}' is created hence current receiver '{old}' "
-                    f"with epoch '{-1 if old_epoch is None else old_epoch}' is getting disconnected."), text
-        (owner, epoch), = attached.values()
+                    f"with epoch '{-1 if old_epoch is None else old_epoch}' is getting disconnected."
+                ), text
+        ((owner, epoch),) = attached.values()
         if epoch > 0:
             _, (condition, text) = await consumer.receiver(partition, epoch=epoch - 1, name="low", refused=True)
             assert condition == stolen and text.startswith(
                 f"Receiver '{name}' with a higher epoch '{epoch}' already exists. Receiver 'low' with epoch "
-                f"{epoch - 1} cannot be created."), text
+                f"{epoch - 1} cannot be created."
+            ), text
         _, (condition, text) = await consumer.receiver(partition, refused=True)
         assert condition == stolen and text.startswith(
             f"At least one receiver for the endpoint is created with epoch of '{epoch}', and so non-epoch receiver is "
-            "not allowed."), text
+            "not allowed."
+        ), text
         assert sequence_number(await owner.receive()) == 0 and not owner.detached.done()
         await consumer.close()
 
@@ -211,9 +245,14 @@ async def test_sixth_receiver_is_refused_until_one_detaches(hub, partition):
     consumer = await Consumer.connect(hub)
     links = [await consumer.receiver(partition, name=f"r{n}") for n in range(5)]
     _, (condition, text) = await consumer.receiver(partition, refused=True)
-    assert condition == "amqp:resource-limit-exceeded" and text.startswith(
-        "Exceeded the maximum number of allowed receivers per partition in a consumer group which is 5. List of "
-        "connected receivers - ") and "r4" in text, text
+    assert (
+        condition == "amqp:resource-limit-exceeded"
+        and text.startswith(
+            "Exceeded the maximum number of allowed receivers per partition in a consumer group which is 5. List of "
+            "connected receivers - "
+        )
+        and "r4" in text
+    ), text
     await links[0].detach()
     assert sequence_number(await (await consumer.receiver(partition)).receive()) == 0
     await consumer.close()
@@ -273,7 +312,8 @@ async def test_events_are_split_into_frames_of_the_clients_size(hub):
     for size in (512, 4096, 65536, 1048576):
         consumer = await Consumer.connect(hub, max_frame_size=size)
         link = await consumer.receiver(
-            found["partition"], f"amqp.annotation.x-opt-sequence-number >= '{found['sequence']}'")
+            found["partition"], f"amqp.annotation.x-opt-sequence-number >= '{found['sequence']}'"
+        )
         delivery = await link.receive()
         assert delivery.message.body == b"x" * 200_000
         assert consumer.connection.largest <= size
@@ -284,23 +324,36 @@ async def test_management_replies_have_the_expected_types(hub, partition):
     consumer = await Consumer.connect(hub)
     eh, part = "com.microsoft:eventhub", "com.microsoft:partition"
     for message_id in (ULong(7), uuid.uuid4(), "text"):
-        received = await consumer.ask(message_id, operation="READ", type=eh, name=consumer.entity,
-                                 security_token=token(hub))
+        received = await consumer.ask(
+            message_id, operation="READ", type=eh, name=consumer.entity, security_token=token(hub)
+        )
         assert (type(received.app["status-code"]), int(received.app["status-code"])) == (Int, 200)
         assert type(received.app["status-description"]) is str
         assert all(type(key) is str for key in received.value)
         assert {key: type(value) for key, value in received.value.items()} == {
-            "name": str, "type": str, "created_at": Timestamp, "partition_count": Int, "partition_ids": list,
-            "georeplication_factor": Int}
+            "name": str,
+            "type": str,
+            "created_at": Timestamp,
+            "partition_count": Int,
+            "partition_ids": list,
+            "georeplication_factor": Int,
+        }
         assert (received.value["name"], received.value["type"]) == (consumer.entity, eh)
         assert received.value["partition_ids"] == ["0", "1", "2", "3"] and received.value["partition_count"] == 4
     received = await consumer.ask(operation="READ", type=part, name=consumer.entity, partition=partition)
     assert {key: type(value) for key, value in received.value.items()} == {
-        "name": str, "type": str, "partition": str, "begin_sequence_number": Long,
-        "last_enqueued_sequence_number": Long, "last_enqueued_offset": str, "last_enqueued_time_utc": Timestamp,
+        "name": str,
+        "type": str,
+        "partition": str,
+        "begin_sequence_number": Long,
+        "last_enqueued_sequence_number": Long,
+        "last_enqueued_offset": str,
+        "last_enqueued_time_utc": Timestamp,
         "is_partition_empty": bool,
         # The Azure SDK for Rust requires these fields.
-        "begin_sequence_number_epoch": Int, "last_enqueued_sequence_number_epoch": Int}
+        "begin_sequence_number_epoch": Int,
+        "last_enqueued_sequence_number_epoch": Int,
+    }
     # .NET throws ArgumentOutOfRangeException for this condition.
     out_of_range = "com.microsoft:argument-out-of-range"
     rows = [

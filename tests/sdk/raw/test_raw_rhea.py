@@ -20,9 +20,18 @@ def test_device_with_a_plain_amqp_library(hub, device, sasl, websocket):
         await service.close()
 
     asyncio.run(send())
-    found = node(hub, "../raw/raw_rhea.mjs", {
-        "device": device.id, "token": device.token(), "sasl": sasl, "websocket": websocket, "messages": 50,
-        "commands": 6})
+    found = node(
+        hub,
+        "../raw/raw_rhea.mjs",
+        {
+            "device": device.id,
+            "token": device.token(),
+            "sasl": sasl,
+            "websocket": websocket,
+            "messages": 50,
+            "commands": 6,
+        },
+    )
     assert found["outcomes"] == {"accepted": 50, "rejected": 0, "released": 0}
     first = dict(reversed(found["commands"]))
     assert sorted(first) == [str(number) for number in range(6)]
@@ -31,8 +40,11 @@ def test_device_with_a_plain_amqp_library(hub, device, sasl, websocket):
         counts.setdefault(body, []).append(count)
     for body, values in counts.items():
         assert len(values) == 1 + int(body) % 2, counts
-        assert values == list(range(values[0], values[0] + len(values))), "each abandon must increase the delivery count"
+        assert values == list(range(values[0], values[0] + len(values))), (
+            "each abandon must increase the delivery count"
+        )
     assert (found["twin"]["status"], found["twin"]["version"]) == (204, 2)
     events = eventhub.wait_for(hub, device.id, 50)
     assert [(eventhub.body(event), event["app"]) for event in events] == [
-        (b"%d" % number, {"n": f"{number}"}) for number in range(50)]
+        (b"%d" % number, {"n": f"{number}"}) for number in range(50)
+    ]

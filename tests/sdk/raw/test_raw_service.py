@@ -19,7 +19,8 @@ from raw_message import message
 from raw_service import FEEDBACK, Service, login, request, service_token
 
 OPENINGS = [
-    (sasl, websocket) for sasl in (None, "ANONYMOUS", "MSSBCBS", "EXTERNAL", "PLAIN")
+    (sasl, websocket)
+    for sasl in (None, "ANONYMOUS", "MSSBCBS", "EXTERNAL", "PLAIN")
     for websocket in (False, "/$iothub/websocket?iothub-no-client-cert=true", "/$servicebus/websocket/")
 ]
 
@@ -70,8 +71,11 @@ async def test_hub_address_redirects_to_the_event_hub(hub, suffix):
             info = infos.pop()[2]
             entity = eventhub.entity(hub)
             assert {str(key): value for key, value in info.items()} == {
-                "hostname": "localhost", "network-host": "localhost", "port": 5671,
-                "address": f"amqps://localhost:5671/{entity}/{suffix}"}
+                "hostname": "localhost",
+                "network-host": "localhost",
+                "port": 5671,
+                "address": f"amqps://localhost:5671/{entity}/{suffix}",
+            }
             assert type(next(value for key, value in info.items() if key == "port")) is Int
         await connection.close()
     connection = await Amqp.connect(hub, "PLAIN", login(hub, "registryRead"))
@@ -95,9 +99,26 @@ async def test_c2d_messages_are_validated(hub, device):
         ("binary value", message(value=b"hello", to=to), None),
         ("several sections", message([b"a", b"b", b"c"], to=to), None),
         ("no body", encode(Described(0x73, [None, None, to])), None),
-        ("every scalar", message(b"x", to=to, app={
-            "s": "t", "b": True, "i": Int(-1), "u": UInt(1), "l": ULong(9), "f": 1.5, "t": Timestamp(now),
-            "y": UByte(3), "g": uuid.uuid4(), "sym": Symbol("x")}), None),
+        (
+            "every scalar",
+            message(
+                b"x",
+                to=to,
+                app={
+                    "s": "t",
+                    "b": True,
+                    "i": Int(-1),
+                    "u": UInt(1),
+                    "l": ULong(9),
+                    "f": 1.5,
+                    "t": Timestamp(now),
+                    "y": UByte(3),
+                    "g": uuid.uuid4(),
+                    "sym": Symbol("x"),
+                },
+            ),
+            None,
+        ),
         ("every ack", message(b"x", to=to, app={"iothub-ack": "none"}), None),
         ("expiry", message(b"x", to=to, absolute_expiry_time=Timestamp(now + 600_000)), None),
         ("just expired", message(b"x", to=to, absolute_expiry_time=Timestamp(now - 1000)), None),
@@ -198,8 +219,14 @@ async def test_feedback_format_and_outcomes(hub, device, second):
     assert type(at) is Timestamp and started - 1000 <= at <= time.time() * 1000 + 1000
     assert all(type(key) is Symbol for key in received.annotations) and received.sections[-1] == 0x75
     (record,) = [one for one in json.loads(received.body) if one["originalMessageId"] == name]
-    assert set(record) == {"originalMessageId", "enqueuedTimeUtc", "statusCode", "description", "deviceId",
-                           "deviceGenerationId"}
+    assert set(record) == {
+        "originalMessageId",
+        "enqueuedTimeUtc",
+        "statusCode",
+        "description",
+        "deviceId",
+        "deviceGenerationId",
+    }
     assert (record["statusCode"], record["description"], record["deviceId"]) == ("Success", "Success", device.id)
     assert record["deviceGenerationId"] == device.record["generationId"]
     assert len(record["enqueuedTimeUtc"]) == 28 and record["enqueuedTimeUtc"].endswith("Z")
@@ -207,6 +234,7 @@ async def test_feedback_format_and_outcomes(hub, device, second):
     async def settle(one, code, *fields):
         link.settle(one, code, *fields, settled=not second)
         if second:
+
             async def wait_for_disposition():
                 while not any(number == one.number for number, _, _ in service.session.dispositions):
                     await asyncio.sleep(0.005)
@@ -258,7 +286,9 @@ async def test_feedback_of_a_lost_connection_is_delivered_to_another(hub, device
     await settled_messages(hub, service, device, [name + "-2"])
     done, pending = await asyncio.wait(
         [asyncio.ensure_future(feedback_of(one, name + "-2", many=True)) for one in (link, creditless)],
-        return_when=asyncio.FIRST_COMPLETED, timeout=60)
+        return_when=asyncio.FIRST_COMPLETED,
+        timeout=60,
+    )
     assert len(done) == 1, "each batch must be delivered to one receiver"
     for task in pending:
         task.cancel()
@@ -273,9 +303,11 @@ async def test_feedback_of_a_lost_connection_is_delivered_to_another(hub, device
 async def test_service_links_in_the_wrong_direction_are_refused(hub, device):
     service = await Service.connect(hub)
     for role, address, expected in [
-        ("receiver", "/messages/devicebound", {"amqp:not-allowed"}), ("sender", FEEDBACK, {"amqp:not-allowed"}),
+        ("receiver", "/messages/devicebound", {"amqp:not-allowed"}),
+        ("sender", FEEDBACK, {"amqp:not-allowed"}),
         ("sender", "/messages/serviceBound/filenotifications", {"amqp:not-allowed"}),
-        ("receiver", "/messages/serviceBound/nothing", {"amqp:not-found"}), ("sender", "/messages", {"amqp:not-found"}),
+        ("receiver", "/messages/serviceBound/nothing", {"amqp:not-found"}),
+        ("sender", "/messages", {"amqp:not-found"}),
         ("receiver", "/messages/operationsMonitoringEvents/$management", {"amqp:not-found"}),
     ]:
         closed, error = await getattr(service.session, role)(address, name=role + address, refused=True)
@@ -288,10 +320,20 @@ async def test_file_notification_format(hub, device):
     service = await Service.connect(hub)
     link = await service.session.receiver("/messages/serviceBound/filenotifications", credit=1)
     storage_info = await asyncio.to_thread(uploads.storage_info, device, "folder/a b.bin")
-    await asyncio.to_thread(lambda: BlobClient.from_blob_url(
-        uploads.url(storage_info), connection_verify=hub.ca).upload_blob(b"x" * 10_000))
-    await asyncio.to_thread(uploads.request, device, "/notifications", {
-        "correlationId": storage_info["correlationId"], "isSuccess": True, "statusCode": 200, "statusDescription": "done"})
+    await asyncio.to_thread(
+        lambda: BlobClient.from_blob_url(uploads.url(storage_info), connection_verify=hub.ca).upload_blob(b"x" * 10_000)
+    )
+    await asyncio.to_thread(
+        uploads.request,
+        device,
+        "/notifications",
+        {
+            "correlationId": storage_info["correlationId"],
+            "isSuccess": True,
+            "statusCode": 200,
+            "statusDescription": "done",
+        },
+    )
     delivery = await link.receive()
     received = delivery.message
     assert len(delivery.tag) == 16 and not delivery.settled and received.user_id == b"localhost"
@@ -299,7 +341,13 @@ async def test_file_notification_format(hub, device):
     assert type(received.annotations["iothub-enqueuedtime"]) is Timestamp and received.sections[-1] == 0x75
     notification = json.loads(received.body)
     assert set(notification) == {
-        "deviceId", "blobUri", "blobName", "lastUpdatedTime", "blobSizeInBytes", "enqueuedTimeUtc"}
+        "deviceId",
+        "blobUri",
+        "blobName",
+        "lastUpdatedTime",
+        "blobSizeInBytes",
+        "enqueuedTimeUtc",
+    }
     assert (notification["deviceId"], notification["blobName"]) == (device.id, f"{device.id}/folder/a b.bin")
     assert notification["blobSizeInBytes"] == 10_000 and notification["blobUri"].startswith("https://")
     assert notification["lastUpdatedTime"].endswith("+00:00") and notification["enqueuedTimeUtc"].endswith("Z")

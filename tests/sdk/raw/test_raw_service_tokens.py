@@ -25,10 +25,17 @@ async def test_token_audiences_of_all_clients_are_accepted(hub):
     cbs = await Cbs.open(session)
     entity = eventhub.entity(hub)
     for audience in [
-        "https://localhost", "localhost", "LOCALHOST", "amqps://localhost:5671/", f"sb://localhost/{entity}",
-        f"sb://localhost/{entity}/consumergroups/$Default", f"sb://localhost/{entity}/$management",
-        f"sb://localhost/{entity}/ConsumerGroups/$Default/Partitions/0", "localhost/messages/events",
-        "amqps://localhost/messages/devicebound", "sb://localhost/messages/events",
+        "https://localhost",
+        "localhost",
+        "LOCALHOST",
+        "amqps://localhost:5671/",
+        f"sb://localhost/{entity}",
+        f"sb://localhost/{entity}/consumergroups/$Default",
+        f"sb://localhost/{entity}/$management",
+        f"sb://localhost/{entity}/ConsumerGroups/$Default/Partitions/0",
+        "localhost/messages/events",
+        "amqps://localhost/messages/devicebound",
+        "sb://localhost/messages/events",
     ]:
         # IoT Hub clients require the status 200, some Event Hubs clients require 202.
         expected = 202 if f"localhost/{entity}" in audience else 200
@@ -48,14 +55,19 @@ async def test_cbs_reply_has_correlation_id_and_to(hub):
         sender = await session.sender("$cbs", local_address=local_address)
         receiver = await session.receiver("$cbs", local_address=local_address)
         for reply_to in ("cbs", "nowhere at all", None):
-            settled = sender.transfer(message(
-                value=service_token(hub), app={**PUT, "name": "localhost"}, message_id=ULong(3), reply_to=reply_to))
+            settled = sender.transfer(
+                message(
+                    value=service_token(hub), app={**PUT, "name": "localhost"}, message_id=ULong(3), reply_to=reply_to
+                )
+            )
             delivery = await receiver.receive()
             assert settled.done() and settled.result().descriptor == ACCEPTED, "the hub must settle the request first"
             reply = delivery.message
             assert (reply.to, reply.correlation_id) == (reply_to, 3) and type(reply.correlation_id) is ULong
             assert {key: type(value) for key, value in reply.app.items()} == {
-                "status-code": Int, "status-description": str}
+                "status-code": Int,
+                "status-description": str,
+            }
     await connection.close()
 
 
@@ -96,11 +108,18 @@ async def test_invalid_tokens_are_refused(hub):
     for label, value, expected in rows:
         status, text = await cbs.ask(value=value, app={**PUT, "name": "localhost"})
         assert status in expected and text, (label, status, text)
-    for kind, value, expected in [("jwt", "a.b.c", {400, 401}), ("Bearer", "a.b.c", {400, 401}), (None, "x", {400, 401})]:
+    for kind, value, expected in [
+        ("jwt", "a.b.c", {400, 401}),
+        ("Bearer", "a.b.c", {400, 401}),
+        (None, "x", {400, 401}),
+    ]:
         app = {"operation": "put-token", "name": "localhost", **({"type": kind} if kind else {})}
         assert (await cbs.ask(value=value, app=app))[0] in expected
-    for role, address in [("sender", "/messages/devicebound"), ("receiver", FEEDBACK),
-                          ("receiver", f"{eventhub.entity(hub)}/ConsumerGroups/$Default/Partitions/0")]:
+    for role, address in [
+        ("sender", "/messages/devicebound"),
+        ("receiver", FEEDBACK),
+        ("receiver", f"{eventhub.entity(hub)}/ConsumerGroups/$Default/Partitions/0"),
+    ]:
         closed, error = await getattr(session, role)(address, refused=True)
         assert closed and error[0] == "amqp:unauthorized-access", (address, error)
     # A token with a narrow scope is accepted, but only authorizes that part of the hub.
@@ -116,9 +135,13 @@ async def test_invalid_sasl_plain_login_is_refused(hub):
     name, key = policy(hub)
     good = service_token(hub)
     for user, password in [
-        (f"{name}@sas.root.localhost", service_token(hub, expiry=1)), (f"{name}@sas.root.localhost", "nonsense"),
-        (f"{name}@sas.root.localhost", key), ("iothubowner@sas.root.localhost", good),
-        ("nobody@sas.root.localhost", good), (name, good), ("", good),
+        (f"{name}@sas.root.localhost", service_token(hub, expiry=1)),
+        (f"{name}@sas.root.localhost", "nonsense"),
+        (f"{name}@sas.root.localhost", key),
+        ("iothubowner@sas.root.localhost", good),
+        ("nobody@sas.root.localhost", good),
+        (name, good),
+        ("", good),
     ]:
         connection = await Amqp.dial(hub)
         assert await connection.authenticate("PLAIN", f"\0{user}\0{password}".encode()) in (1, None), user
@@ -131,9 +154,12 @@ async def test_service_links_are_detached_when_the_token_expires(hub, device):
     cbs = await Cbs.open(session)
     soon = int(time.time()) + 4
     assert await cbs.put("localhost", service_token(hub, expiry=soon)) == 200
-    links = [await session.sender("/messages/devicebound"), await session.receiver(FEEDBACK),
-             await session.receiver("$management"),
-             await session.receiver(f"{eventhub.entity(hub)}/ConsumerGroups/$Default/Partitions/0")]
+    links = [
+        await session.sender("/messages/devicebound"),
+        await session.receiver(FEEDBACK),
+        await session.receiver("$management"),
+        await session.receiver(f"{eventhub.entity(hub)}/ConsumerGroups/$Default/Partitions/0"),
+    ]
     for link in links:
         assert (await link.until_detached())[0] == "amqp:unauthorized-access", link.name
     # The hub closes a connection without valid tokens, because some clients wait forever for detached links.

@@ -39,17 +39,28 @@ async def send(link, data, **options):
 async def test_all_forms_of_link_addresses_are_accepted(hub, device):
     raw = await RawDevice.connect(device)
     plain = f"/devices/{device.id}/messages/events"
-    forms = [plain, plain[1:], plain + "/", f"amqps://localhost{plain}", f"amqps://localhost:5671{plain}",
-             f"amqps://localhost:443{plain}", plain + "?api-version=2021-04-12", plain.replace("events", "Events"),
-             plain.replace("messages", "MESSAGES"), plain.replace("devices", "Devices", 1),
-             plain.replace("dev-", "dev%2D")]
+    forms = [
+        plain,
+        plain[1:],
+        plain + "/",
+        f"amqps://localhost{plain}",
+        f"amqps://localhost:5671{plain}",
+        f"amqps://localhost:443{plain}",
+        plain + "?api-version=2021-04-12",
+        plain.replace("events", "Events"),
+        plain.replace("messages", "MESSAGES"),
+        plain.replace("devices", "Devices", 1),
+        plain.replace("dev-", "dev%2D"),
+    ]
     for number, form in enumerate(forms):
         link = await raw.telemetry() if form == plain else await raw.session.sender(form)
         assert link.fields[6].value[0] == form, "the hub must return the client's spelling"
         await send(link, message(b"%d" % number))
         await link.detach()
-    for form in (f"/devices/{device.id}/messages/deviceBound",
-                 f"amqps://localhost/devices/{device.id}/messages/devicebound"):
+    for form in (
+        f"/devices/{device.id}/messages/deviceBound",
+        f"amqps://localhost/devices/{device.id}/messages/devicebound",
+    ):
         await (await raw.session.receiver(form)).detach()
     await raw.close()
     events = eventhub.wait_for(hub, device.id, len(forms))
@@ -77,11 +88,21 @@ async def test_event_has_properties_and_annotations(hub, device):
     raw = await RawDevice.connect(device)
     link = await raw.telemetry()
     message_uuid = uuid.uuid4()
-    await send(link, message(
-        [b"two ", b"sections"], message_id=message_uuid, user_id=b"u", correlation_id="c", content_type="application/json",
-        content_encoding="utf-8", to=raw.telemetry_address, absolute_expiry_time=Timestamp(1_900_000_000_000),
-        app={"k": "v", "empty": "", "iothub-connection-device-id": "forged", "ü": "€"},
-        annotations={"dt-subject": "part", "iothub-interface-id": "urn:x"}))
+    await send(
+        link,
+        message(
+            [b"two ", b"sections"],
+            message_id=message_uuid,
+            user_id=b"u",
+            correlation_id="c",
+            content_type="application/json",
+            content_encoding="utf-8",
+            to=raw.telemetry_address,
+            absolute_expiry_time=Timestamp(1_900_000_000_000),
+            app={"k": "v", "empty": "", "iothub-connection-device-id": "forged", "ü": "€"},
+            annotations={"dt-subject": "part", "iothub-interface-id": "urn:x"},
+        ),
+    )
     await send(link, message(value="a string"))
     await send(link, message(value=b"binary"))
     await raw.close()
@@ -137,9 +158,15 @@ async def test_message_far_over_the_limit_is_not_stored(hub, device):
     link = await raw.telemetry()
     await link.until_credit()
     future = link.transfer(b"\0" * (4 * 1024 * 1024))
-    done, _ = await asyncio.wait([future, asyncio.ensure_future(raw.connection.closed.wait()),
-                                  asyncio.ensure_future(asyncio.shield(link.detached))],
-                                 return_when=asyncio.FIRST_COMPLETED, timeout=60)
+    done, _ = await asyncio.wait(
+        [
+            future,
+            asyncio.ensure_future(raw.connection.closed.wait()),
+            asyncio.ensure_future(asyncio.shield(link.detached)),
+        ],
+        return_when=asyncio.FIRST_COMPLETED,
+        timeout=60,
+    )
     assert done, "the hub accepted the data without a response"
     if link.detached.done() and not link.detached.exception():
         assert link.detached.result()[1][0] == "amqp:link:message-size-exceeded"
@@ -282,4 +309,3 @@ async def test_drain_is_confirmed(hub, device):
     # There is no message, so the hub uses up the credit by advancing the delivery count (OASIS AMQP 1.0 part 2, 2.6.7).
     assert link.count == 10
     await raw.close()
-

@@ -40,16 +40,19 @@ CREATED = {"iothub-creation-time-utc": "2026-01-02T03:04:05.6780000Z"}
 DOTNET_APP = {**ALERT, **CREATED, "größe": "100%+"}
 
 
-@pytest.mark.parametrize(("name", "websocket", "left", "system", "app"), [
-    ("dotnet-device-amqp", None, 1, DOTNET, DOTNET_APP),
-    ("dotnet-device-amqp", "AMQPWSB10", 1, DOTNET, DOTNET_APP),
-    ("dotnet-device-mqtt", None, 0, DOTNET, DOTNET_APP),
-    ("dotnet-device-https", None, 1, SYSTEM, ALERT | CREATED),
-    ("c-device-amqp", None, 0, SYSTEM, ALERT),
-    ("c-device-mqtt", None, 0, SYSTEM, ALERT),
-    ("c-device-https", None, 1, SYSTEM, {"alert": "hot"}),
-    ("go-device-mqtt", None, 0, SYSTEM, ALERT),
-])
+@pytest.mark.parametrize(
+    ("name", "websocket", "left", "system", "app"),
+    [
+        ("dotnet-device-amqp", None, 1, DOTNET, DOTNET_APP),
+        ("dotnet-device-amqp", "AMQPWSB10", 1, DOTNET, DOTNET_APP),
+        ("dotnet-device-mqtt", None, 0, DOTNET, DOTNET_APP),
+        ("dotnet-device-https", None, 1, SYSTEM, ALERT | CREATED),
+        ("c-device-amqp", None, 0, SYSTEM, ALERT),
+        ("c-device-mqtt", None, 0, SYSTEM, ALERT),
+        ("c-device-https", None, 1, SYSTEM, {"alert": "hot"}),
+        ("go-device-mqtt", None, 0, SYSTEM, ALERT),
+    ],
+)
 async def test_device(hub, events, name, websocket, left, system, app):
     """The device receives messages, answers a method, reads and patches its twin, and sends messages. Each SDK encodes
     the special characters of the id differently."""

@@ -58,24 +58,52 @@ def install_python(target, *versions):
     names = ("azure-iot-device", "azure-iot-hub", "azure-eventhub")
     packages = [f"{name}=={version}" for name, version in zip(names, versions) if version]
     # The old releases do not exclude versions that came later and that they cannot use.
-    run(sys.executable, "-m", "pip", "install", "-q", "--no-compile", "--no-warn-conflicts", "--disable-pip-version-check", "--target", target,
-        *packages, "paho-mqtt<2", "six")
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        "-q",
+        "--no-compile",
+        "--no-warn-conflicts",
+        "--disable-pip-version-check",
+        "--target",
+        target,
+        *packages,
+        "paho-mqtt<2",
+        "six",
+    )
 
 
 def install_node(target, day, device, service):
     if not OLD_NODE.exists():
         run("micromamba", "create", "-q", "-y", "-p", OLD_NODE, "-c", "conda-forge", "nodejs=8")
-    run("npm", "install", "--prefix", target, "--before", day, "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error",
-        f"azure-iot-device@{device}", f"azure-iothub@{service}", *(f"azure-iot-device-{it}" for it in ("mqtt", "amqp", "http")))
+    run(
+        "npm",
+        "install",
+        "--prefix",
+        target,
+        "--before",
+        day,
+        "--ignore-scripts",
+        "--no-audit",
+        "--no-fund",
+        "--loglevel=error",
+        f"azure-iot-device@{device}",
+        f"azure-iothub@{service}",
+        *(f"azure-iot-device-{it}" for it in ("mqtt", "amqp", "http")),
+    )
 
 
 def install_java(target, device, service):
     dependencies = "".join(
         f"<dependency><groupId>com.microsoft.azure.sdk.iot</groupId><artifactId>{name}</artifactId><version>{version}</version></dependency>"
-        for name, version in (("iot-device-client", device), ("iot-service-client", service)))
+        for name, version in (("iot-device-client", device), ("iot-service-client", service))
+    )
     (target / "pom.xml").write_text(
         "<project><modelVersion>4.0.0</modelVersion><groupId>ironhub</groupId><artifactId>release</artifactId>"
-        f"<version>1</version><dependencies>{dependencies}</dependencies></project>")
+        f"<version>1</version><dependencies>{dependencies}</dependencies></project>"
+    )
     run("mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=jars", cwd=target)
 
 

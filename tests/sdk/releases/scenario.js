@@ -4,7 +4,9 @@ const { Readable } = require("stream");
 const [part, connectionString, deviceId] = process.argv.slice(2);
 
 const call = (object, method, ...args) =>
-  new Promise((resolve, reject) => object[method](...args, (error, result) => (error ? reject(error) : resolve(result))));
+  new Promise((resolve, reject) =>
+    object[method](...args, (error, result) => (error ? reject(error) : resolve(result))),
+  );
 
 async function useService() {
   const registry = require("azure-iothub").Registry.fromConnectionString(connectionString);

@@ -45,10 +45,20 @@ def run(command, part, text, device, is_done=lambda: True, **variables):
 
 def use_device(command, device, transports, twins, **variables):
     def has_reported(transport):
-        return transport not in twins or device.hub.registry.twin(device)["properties"]["reported"].get(transport) == "yes"
+        return (
+            transport not in twins or device.hub.registry.twin(device)["properties"]["reported"].get(transport) == "yes"
+        )
 
     for transport in transports:
-        run(command, transport, device.connection_string, device, lambda: has_reported(transport), TWINS=twins, **variables)
+        run(
+            command,
+            transport,
+            device.connection_string,
+            device,
+            lambda: has_reported(transport),
+            TWINS=twins,
+            **variables,
+        )
         assert has_reported(transport), transport
     events = eventhub.of_device(eventhub.read_all(device.hub), device.id)
     assert {base64.b64decode(event["body"]).decode().strip('"') for event in events} == set(transports)
@@ -88,7 +98,9 @@ def test_node(hub, device, year):
 def test_java(device, year, tmp_path):
     name = f"Version{JAVA[year][0][0]}"
     jars = f"{installation('java', year)}/jars/*"
-    subprocess.run(["javac", "-cp", jars, "-d", tmp_path, HERE / f"{name}.java", HERE.parent / "java/src/Trust.java"], check=True)
+    subprocess.run(
+        ["javac", "-cp", jars, "-d", tmp_path, HERE / f"{name}.java", HERE.parent / "java/src/Trust.java"], check=True
+    )
     command = ["java", "-XX:TieredStopAtLevel=1", "-cp", f"{tmp_path}:{jars}", name]
     # Version 1 accepts a private certificate authority only for some transports.
     transports = ["amqp"] if year < 2018 else ["mqtt", "amqp"] if name == "Version1" else ["mqtt", "amqp", "http"]

@@ -12,7 +12,12 @@ from waiting import LIMIT
 def ironhub(hub, *arguments, expect=0, text=""):
     """Runs a command and checks its exit code. Returns standard output, or standard error if the command must fail."""
     result = subprocess.run(
-        [os.environ["IRONHUB_BIN"], *arguments], capture_output=True, text=True, check=False, input=text, timeout=LIMIT,
+        [os.environ["IRONHUB_BIN"], *arguments],
+        capture_output=True,
+        text=True,
+        check=False,
+        input=text,
+        timeout=LIMIT,
         env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)},
     )
     assert result.returncode == expect, f"{arguments}: {result.returncode}\n{result.stdout}{result.stderr}"
@@ -21,23 +26,30 @@ def ironhub(hub, *arguments, expect=0, text=""):
 
 async def test_commands_manage_routes_and_endpoints(hub, device):
     ironhub(hub, "endpoint", "create", "event-log", "alarms")
-    secret = ironhub(hub, "endpoint", "create", "webhook", "hook", "--url", "http://127.0.0.1:9/",
-                     "--dead-letters", "alarms").strip()
+    secret = ironhub(
+        hub, "endpoint", "create", "webhook", "hook", "--url", "http://127.0.0.1:9/", "--dead-letters", "alarms"
+    ).strip()
     assert secret.startswith("whsec_")
     ironhub(hub, "endpoint", "create", "storage", "store", "--container", "archive", "--batch-seconds", "60")
-    ironhub(hub, "route", "create", "hot", "--condition", "level = 'high'", "--endpoint", "alarms",
-            "--endpoint", "events")
+    ironhub(
+        hub, "route", "create", "hot", "--condition", "level = 'high'", "--endpoint", "alarms", "--endpoint", "events"
+    )
     ironhub(hub, "route", "create", "$fallback")
     assert ironhub(hub, "route", "test", "--property", "level=high") == "hot\n"
     assert ironhub(hub, "route", "test", "--property", "level=low") == "$fallback\n"
     assert ironhub(hub, "route", "test", "--condition", "level = 'low'", "--property", "level=low") == "true\n"
     assert "column" in ironhub(hub, "route", "test", "--condition", "level = ", expect=1)
     rows = [line.split("\t")[:4] for line in ironhub(hub, "route", "list").splitlines()]
-    assert rows == [["hot", "enabled", "DeviceMessages", "alarms,events"],
-                    ["$fallback", "enabled", "DeviceMessages", "events"]]
+    assert rows == [
+        ["hot", "enabled", "DeviceMessages", "alarms,events"],
+        ["$fallback", "enabled", "DeviceMessages", "events"],
+    ]
     listed = json.loads(ironhub(hub, "endpoint", "list", "--json"))
     assert [(one["name"], one["type"]) for one in listed] == [
-        ("alarms", "event-log"), ("hook", "webhook"), ("store", "storage")]
+        ("alarms", "event-log"),
+        ("hook", "webhook"),
+        ("store", "storage"),
+    ]
     assert json.loads(ironhub(hub, "endpoint", "show", "hook"))["health"]["backlog"] == 0
 
     await send(device, "x", properties="level=high")
@@ -46,7 +58,7 @@ async def test_commands_manage_routes_and_endpoints(hub, device):
     document = ironhub(hub, "route", "show")
     assert secret not in document
     ironhub(hub, "route", "set", "-", text=document)
-    assert "endpoint \"alarms\" not found" in ironhub(hub, "endpoint", "delete", "alarms", expect=1)
+    assert 'endpoint "alarms" not found' in ironhub(hub, "endpoint", "delete", "alarms", expect=1)
     ironhub(hub, "route", "delete", "hot")
     ironhub(hub, "route", "delete", "hot")
     ironhub(hub, "route", "show", "hot", expect=1)

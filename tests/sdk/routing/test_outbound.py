@@ -77,7 +77,8 @@ def test_import_follows_no_redirect_and_hides_response_bodies(new_hub, server):
     for answer in [(302, redirect, b""), (400, {}, SECRET_LINE)]:
         storage = server(HEAD=(200, MODIFIED, SECRET_LINE), GET=answer, PUT=(201, MODIFIED, b""))
         created = create(
-            hub, type="import", inputBlobContainerUri=storage.container, outputBlobContainerUri=storage.container)
+            hub, type="import", inputBlobContainerUri=storage.container, outputBlobContainerUri=storage.container
+        )
         job = wait_for_job(hub, created["jobId"])
         assert job["status"] == "failed" and "GET" in storage.methods, job
         assert not internal.methods, "the hub must not follow the redirect"

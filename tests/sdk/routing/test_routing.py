@@ -35,8 +35,10 @@ def reader(hub):
 
 
 async def test_event_log_is_read_like_the_built_in_endpoint(hub, device, reader):
-    put(hub, {**event_log("Alarms"), "routes": [
-        route("alarms", "DeviceMessages", "alarms", condition="level = 'high'")]})
+    put(
+        hub,
+        {**event_log("Alarms"), "routes": [route("alarms", "DeviceMessages", "alarms", condition="level = 'high'")]},
+    )
     await send(device, "1", "2", properties="level=high")
     await send(device, "3", properties="level=low")
     events = reader("alarms").wait_for(2)
@@ -82,8 +84,18 @@ def test_missing_event_log_is_not_found(hub):
 async def test_fallback_route_receives_unmatched_messages(hub, device, reader):
     document = {**event_log("some"), "routes": [route("some", "DeviceMessages", "some", condition="to = 'some'")]}
     built_in = reader(eventhub.entity(hub))
-    put(hub, {**document, "fallbackRoute": {
-        "source": "DeviceMessages", "condition": "true", "endpointNames": ["events"], "isEnabled": True}})
+    put(
+        hub,
+        {
+            **document,
+            "fallbackRoute": {
+                "source": "DeviceMessages",
+                "condition": "true",
+                "endpointNames": ["events"],
+                "isEnabled": True,
+            },
+        },
+    )
     await send(device, "a1", properties="to=some")
     await send(device, "b1")
     assert hub.registry.request("PUT", "/routing/routes/$fallback", {"isEnabled": False}).status == 200
@@ -99,12 +111,18 @@ async def test_fallback_route_receives_unmatched_messages(hub, device, reader):
 async def test_enrichments_are_added_for_their_endpoints(hub, device, reader):
     twin = hub.registry.request("PATCH", f"/twins/{device.id}", {"tags": {"site": "north"}})
     assert twin.status == 200, twin
-    put(hub, {
-        **event_log("rich"), "routes": [route("r", "DeviceMessages", "rich", "events")],
-        "enrichments": [
-            {"key": "site", "value": "$twin.tags.site", "endpointNames": ["rich"]},
-            {"key": "hub", "value": "$iothubname", "endpointNames": ["rich", "events"]},
-            {"key": "none", "value": "$twin.tags.none", "endpointNames": ["rich"]}]})
+    put(
+        hub,
+        {
+            **event_log("rich"),
+            "routes": [route("r", "DeviceMessages", "rich", "events")],
+            "enrichments": [
+                {"key": "site", "value": "$twin.tags.site", "endpointNames": ["rich"]},
+                {"key": "hub", "value": "$iothubname", "endpointNames": ["rich", "events"]},
+                {"key": "none", "value": "$twin.tags.none", "endpointNames": ["rich"]},
+            ],
+        },
+    )
     built_in = reader(eventhub.entity(hub))
     await send(device, "x", properties="own=1")
     rich = reader("rich").wait_for(1)[0]
@@ -114,13 +132,21 @@ async def test_enrichments_are_added_for_their_endpoints(hub, device, reader):
 
 
 async def test_hub_events_have_application_and_system_properties(hub, reader):
-    put(hub, {"routes": [
-        route("t", "TwinChangeEvents", "events"), route("l", "DeviceLifecycleEvents", "events"),
-        route("c", "DeviceConnectionStateEvents", "events")]})
+    put(
+        hub,
+        {
+            "routes": [
+                route("t", "TwinChangeEvents", "events"),
+                route("l", "DeviceLifecycleEvents", "events"),
+                route("c", "DeviceConnectionStateEvents", "events"),
+            ]
+        },
+    )
     built_in = reader(eventhub.entity(hub))
     device = hub.device("eventful")
-    changed = hub.registry.request("PATCH", f"/twins/{device.id}", {
-        "tags": {"site": "north"}, "properties": {"desired": {"interval": 10}}})
+    changed = hub.registry.request(
+        "PATCH", f"/twins/{device.id}", {"tags": {"site": "north"}, "properties": {"desired": {"interval": 10}}}
+    )
     assert changed.status == 200, changed
     client = await Mqtt.connect(device)
     await client.disconnect()
@@ -130,11 +156,19 @@ async def test_hub_events_have_application_and_system_properties(hub, reader):
     events = built_in.wait_for(5, from_device)
     kinds = [(event["system"]["iothub-message-source"], event["app"]["opType"]) for event in events]
     assert kinds == [
-        ("deviceLifecycleEvents", "createDeviceIdentity"), ("twinChangeEvents", "updateTwin"),
-        ("deviceConnectionStateEvents", "deviceConnected"), ("deviceConnectionStateEvents", "deviceDisconnected"),
-        ("deviceLifecycleEvents", "deleteDeviceIdentity")]
-    schemas = ["deviceLifecycleNotification", "twinChangeNotification", "deviceConnectionStateNotification",
-               "deviceConnectionStateNotification", "deviceLifecycleNotification"]
+        ("deviceLifecycleEvents", "createDeviceIdentity"),
+        ("twinChangeEvents", "updateTwin"),
+        ("deviceConnectionStateEvents", "deviceConnected"),
+        ("deviceConnectionStateEvents", "deviceDisconnected"),
+        ("deviceLifecycleEvents", "deleteDeviceIdentity"),
+    ]
+    schemas = [
+        "deviceLifecycleNotification",
+        "twinChangeNotification",
+        "deviceConnectionStateNotification",
+        "deviceConnectionStateNotification",
+        "deviceLifecycleNotification",
+    ]
     for event, schema in zip(events, schemas):
         app, system = event["app"], event["system"]
         assert (app["hubName"], app["deviceId"]) == ("localhost", device.id)
@@ -157,7 +191,9 @@ def test_routing_api_checks_etags_and_names_the_invalid_part(hub):
     secret = {"type": "webhook", "url": "http://127.0.0.1:9/", "secret": "a secret that is long enough"}
     created = request("PUT", "/routing/endpoints/hook", secret)
     assert created.status == 201 and created.json["secret"] == "****", created
-    assert request("PUT", "/routing/endpoints/hook", created.json).status == 200, "a masked secret must keep the stored one"
+    assert request("PUT", "/routing/endpoints/hook", created.json).status == 200, (
+        "a masked secret must keep the stored one"
+    )
     read = request("GET", "/routing")
     assert read.json["endpoints"]["webhooks"][0]["secret"] == "****"
     etag = read.headers["ETag"]
@@ -176,7 +212,7 @@ def test_routing_api_checks_etags_and_names_the_invalid_part(hub):
         assert (refused.status, invalid_part in refused.json["Message"]) == (400, True), refused
     assert request("PUT", "/routing/routes/r", route("r", "DeviceMessages", "hook")).status == 201
     refused = request("DELETE", "/routing/endpoints/hook")
-    assert refused.status == 400 and "route \\\"r\\\"" in refused.text, refused
+    assert refused.status == 400 and 'route \\"r\\"' in refused.text, refused
     for path in ["routes/x", "endpoints/x", "enrichments/x", "endpoints/x/health"]:
         assert request("GET", f"/routing/{path}").status == 404
     assert request("DELETE", "/routing/routes/x").status == 404
@@ -187,8 +223,13 @@ def test_routing_api_checks_etags_and_names_the_invalid_part(hub):
     assert request("GET", "/routing", authorization=token).status in (401, 403)
 
 
-@pytest.mark.parametrize("prefix", ["/routing/test", (
-    "/subscriptions/s/resourceGroups/g/providers/Microsoft.Devices/IotHubs/localhost/routing/routes/$test")])
+@pytest.mark.parametrize(
+    "prefix",
+    [
+        "/routing/test",
+        ("/subscriptions/s/resourceGroups/g/providers/Microsoft.Devices/IotHubs/localhost/routing/routes/$test"),
+    ],
+)
 def test_routes_are_tested_with_a_sample_message(hub, prefix):
     put(hub, {"routes": [route("hot", "DeviceMessages", "events", condition="level = 'high'")]})
     message = {"routingSource": "DeviceMessages", "message": {"body": "x", "appProperties": {"level": "high"}}}

@@ -61,8 +61,10 @@ async def test_undeliverable_messages_are_dead_lettered(hub, device, webhook):
 
 async def test_unresponsive_webhook_does_not_delay_other_endpoints(hub, device, webhook):
     silent, good = webhook(lambda number, events: None), webhook()
-    hooks = [{"name": name, "url": server.url, "secret": SECRET, "timeoutInSeconds": 30}
-             for name, server in [("silent", silent), ("good", good)]]
+    hooks = [
+        {"name": name, "url": server.url, "secret": SECRET, "timeoutInSeconds": 30}
+        for name, server in [("silent", silent), ("good", good)]
+    ]
     put(hub, {"endpoints": {"webhooks": hooks}, "routes": [route("r", "DeviceMessages", "silent", "good")]})
     await send(device, *[f"{number}" for number in range(200)])
     assert [body(event) for event in good.wait_for(200)] == [f"{number}" for number in range(200)]
@@ -80,8 +82,14 @@ async def test_backlog_counts_each_acknowledged_message_at_once(hub, device, web
 
 
 def storage(encoding, container, **settings):
-    endpoint = {"name": "store", "containerName": container, "encoding": encoding, "batchFrequencyInSeconds": 5,
-                "maxChunkSizeInBytes": 10485760, **settings}
+    endpoint = {
+        "name": "store",
+        "containerName": container,
+        "encoding": encoding,
+        "batchFrequencyInSeconds": 5,
+        "maxChunkSizeInBytes": 10485760,
+        **settings,
+    }
     return {"endpoints": {"storageContainers": [endpoint]}, "routes": [route("r", "DeviceMessages", "store")]}
 
 
@@ -172,9 +180,28 @@ async def test_batches_are_stored_as_avro_files(hub, device):
 async def test_webhook_gets_its_headers_and_nobody_reads_them(hub, webhook):
     server = webhook()
     created = subprocess.run(
-        [os.environ["IRONHUB_BIN"], "endpoint", "create", "webhook", "hook", "--url", server.url, "--secret", SECRET, "--json",
-         "--header", "Authorization=Bearer hidden==", "--connection-string", hub.service, "--ca-file", hub.ca],
-        capture_output=True, text=True, check=True)
+        [
+            os.environ["IRONHUB_BIN"],
+            "endpoint",
+            "create",
+            "webhook",
+            "hook",
+            "--url",
+            server.url,
+            "--secret",
+            SECRET,
+            "--json",
+            "--header",
+            "Authorization=Bearer hidden==",
+            "--connection-string",
+            hub.service,
+            "--ca-file",
+            hub.ca,
+        ],
+        capture_output=True,
+        text=True,
+        check=True,
+    )
     document = hub.registry.request("GET", "/routing").json
     hook = document["endpoints"]["webhooks"][0]
     assert hook["headers"] == {"Authorization": "****"}
@@ -182,8 +209,13 @@ async def test_webhook_gets_its_headers_and_nobody_reads_them(hub, webhook):
     await send(hub.device("with-headers"), "x", properties="%24.ctime=2021-04-21T11%3A30%3A16Z")
     assert server.wait_for(1)[0]["Properties"] == {"iothub-creation-time-utc": "2021-04-21T11:30:16Z"}
     assert {name.lower(): value for name, value in server.requests[0][1].items()}["authorization"] == "Bearer hidden=="
-    for change in [{"url": "http://127.0.0.1:1/elsewhere", "secret": SECRET}, {"headers": {"Host": "hidden"}},
-                   {"headers": {"A": "hidden\r\nB: c"}}, {"headers": {"A B": "hidden"}}, {"headers": {"A": "hidden" * 2000}}]:
+    for change in [
+        {"url": "http://127.0.0.1:1/elsewhere", "secret": SECRET},
+        {"headers": {"Host": "hidden"}},
+        {"headers": {"A": "hidden\r\nB: c"}},
+        {"headers": {"A B": "hidden"}},
+        {"headers": {"A": "hidden" * 2000}},
+    ]:
         refused = hub.registry.request("PUT", "/routing/endpoints/hook", hook | {"type": "webhook"} | change)
         assert refused.status == 400 and "header" in refused.text and "hidden" not in refused.text, refused
     assert "hidden" not in created.stdout + stored.text + hub.tail(1000)

@@ -64,14 +64,23 @@ def create_container(address, **options):
     account = {"account_name": ACCOUNT, "account_key": ACCOUNT_KEY}
     container = BlobServiceClient(f"{address}/{ACCOUNT}", credential=account, **options).create_container("routed")
     token = generate_container_sas(
-        ACCOUNT, "routed", account_key=ACCOUNT_KEY, expiry="2099-01-01T00:00:00Z",
-        permission=ContainerSasPermissions(read=True, create=True, write=True))
+        ACCOUNT,
+        "routed",
+        account_key=ACCOUNT_KEY,
+        expiry="2099-01-01T00:00:00Z",
+        permission=ContainerSasPermissions(read=True, create=True, write=True),
+    )
     return container, f"{address}/{ACCOUNT}/routed?{token}"
 
 
 def check_delivery(hub, container, uri):
-    endpoint = {"name": "store", "containerUri": uri, "encoding": "JSON", "batchFrequencyInSeconds": 1,
-                "fileNameFormat": "{iothub}/{partition}/{YYYY}/{MM}/{DD}/{HH}/{mm}.json"}
+    endpoint = {
+        "name": "store",
+        "containerUri": uri,
+        "encoding": "JSON",
+        "batchFrequencyInSeconds": 1,
+        "fileNameFormat": "{iothub}/{partition}/{YYYY}/{MM}/{DD}/{HH}/{mm}.json",
+    }
     put(hub, {"endpoints": {"storageContainers": [endpoint]}, "routes": [route("r", "DeviceMessages", "store")]})
     device = hub.device("far")
     asyncio.run(send(device, *[f"{number}" for number in range(20)]))
@@ -96,9 +105,22 @@ def test_batches_are_sent_to_an_external_container(new_hub, azurite):
 def test_batches_are_sent_to_a_container_with_a_private_ca(new_hub, tmp_path, authority, server_certificate):
     sdk = os.environ["IRONHUB_SDK"] + "/node/"
     certificate, key = server_certificate.files
-    program = [sdk + "node", sdk + "node_modules/azurite/dist/src/blob/main.js", "--blobHost", "127.0.0.1",
-               "--cert", certificate, "--key", key, "--location", str(tmp_path), "--silent", "--disableTelemetry",
-               "--skipApiVersionCheck", "--blobPort"]
+    program = [
+        sdk + "node",
+        sdk + "node_modules/azurite/dist/src/blob/main.js",
+        "--blobHost",
+        "127.0.0.1",
+        "--cert",
+        certificate,
+        "--key",
+        key,
+        "--location",
+        str(tmp_path),
+        "--silent",
+        "--disableTelemetry",
+        "--skipApiVersionCheck",
+        "--blobPort",
+    ]
     with storage(tmp_path / "azurite.log", program) as address:
         address = address.replace("http:", "https:")
         container, uri = create_container(address, connection_verify=authority.files[0])

@@ -56,11 +56,19 @@ def test_python_sdk_manages_configurations(hub, manager):
     device, other = hub.device("py-cfg-1"), hub.device("py-cfg-2")
     tag(hub, device, chill="py")
     configuration = Configuration(
-        id="py-cfg", schema_version="1.0", labels={"env": "test"}, priority=10, target_condition="tags.chill = 'py'",
+        id="py-cfg",
+        schema_version="1.0",
+        labels={"env": "test"},
+        priority=10,
+        target_condition="tags.chill = 'py'",
         content=ConfigurationContent(device_content=device_content(chiller={"t": 66})),
-        metrics=ConfigurationMetrics(queries={
-            "pending": "SELECT deviceId FROM devices WHERE properties.reported.chiller.status = 'pending'",
-            "done": "SELECT deviceId FROM devices WHERE properties.desired.chiller.t = 66"}))
+        metrics=ConfigurationMetrics(
+            queries={
+                "pending": "SELECT deviceId FROM devices WHERE properties.reported.chiller.status = 'pending'",
+                "done": "SELECT deviceId FROM devices WHERE properties.desired.chiller.t = 66",
+            }
+        ),
+    )
     made = manager.create_configuration(configuration)
     assert (made.id, made.etag, made.priority, made.labels) == ("py-cfg", "MQ==", 10, {"env": "test"})
     assert expect_error(manager.create_configuration, configuration) == 409
@@ -94,7 +102,8 @@ def test_python_sdk_manages_configurations(hub, manager):
 def test_conditions_and_metrics_can_be_tested(manager):
     def run(condition, **metrics):
         return manager.test_configuration_queries(
-            ConfigurationQueriesTestInput(target_condition=condition, custom_metric_queries=metrics))
+            ConfigurationQueriesTestInput(target_condition=condition, custom_metric_queries=metrics)
+        )
 
     good = run("tags.a = 1", m="SELECT deviceId FROM devices")
     assert not good.target_condition_error and not good.custom_metric_query_errors
@@ -102,7 +111,8 @@ def test_conditions_and_metrics_can_be_tested(manager):
     assert bad.target_condition_error
     assert list(bad.custom_metric_query_errors) == ["bad"]
     wrong = Configuration(
-        id="wrong", target_condition="tags.a = =", content=ConfigurationContent(device_content=device_content(a=1)))
+        id="wrong", target_condition="tags.a = =", content=ConfigurationContent(device_content=device_content(a=1))
+    )
     assert expect_error(manager.create_configuration, wrong) == 400
     wrong.target_condition, wrong.id = "*", "Has Capitals"
     assert expect_error(manager.create_configuration, wrong) == 400
@@ -110,9 +120,12 @@ def test_conditions_and_metrics_can_be_tested(manager):
 
 def test_content_can_be_applied_to_one_edge_device(hub, manager):
     device = hub.device("py-edge", capabilities={"iotEdge": True})
-    content = ConfigurationContent(modules_content={
-        "$edgeAgent": {"properties.desired": {"modules": {"m1": {"status": "running"}}}},
-        "m1": {"properties.desired.level": 3}})
+    content = ConfigurationContent(
+        modules_content={
+            "$edgeAgent": {"properties.desired": {"modules": {"m1": {"status": "running"}}}},
+            "m1": {"properties.desired.level": 3},
+        }
+    )
     manager.apply_configuration_on_edge_device("py-edge", content)
     for module, expected in (("$edgeAgent", {"modules": {"m1": {"status": "running"}}}), ("m1", {"level": 3})):
         answer = hub.registry.request("GET", f"/twins/py-edge/modules/{module}")
@@ -128,12 +141,21 @@ def test_node_sdk_manages_configurations(hub, nodejs):
     device = hub.device("node-cfg")
     tag(hub, device, kind="node")
     configuration = {
-        "id": "node-cfg", "schemaVersion": "1.0", "labels": {}, "priority": 3, "targetCondition": "tags.kind = 'node'",
-        "content": {"deviceContent": device_content(level=1)}, "etag": "*",
-        "metrics": {"queries": {"all": "SELECT deviceId FROM devices WHERE tags.kind = 'node'"}}}
+        "id": "node-cfg",
+        "schemaVersion": "1.0",
+        "labels": {},
+        "priority": 3,
+        "targetCondition": "tags.kind = 'node'",
+        "content": {"deviceContent": device_content(level=1)},
+        "etag": "*",
+        "metrics": {"queries": {"all": "SELECT deviceId FROM devices WHERE tags.kind = 'node'"}},
+    }
     made, got, listed, again = nodejs(
-        ["addConfiguration", configuration], ["getConfiguration", "node-cfg"], ["getConfigurations"],
-        ["addConfiguration", configuration])
+        ["addConfiguration", configuration],
+        ["getConfiguration", "node-cfg"],
+        ["getConfigurations"],
+        ["addConfiguration", configuration],
+    )
     assert (made["id"], made["etag"], made["content"]) == ("node-cfg", "MQ==", configuration["content"])
     assert got["etag"] == made["etag"] and "node-cfg" in [found["id"] for found in listed]
     assert again["error"], again
@@ -144,7 +166,9 @@ def test_node_sdk_manages_configurations(hub, nodejs):
         ["updateConfiguration", {**configuration, "content": {"deviceContent": device_content(level=2)}}, True],
         ["updateConfiguration", {**configuration, "etag": "b2xk"}],
         ["applyConfigurationContentOnDevice", "node-cfg", content],
-        ["removeConfiguration", "node-cfg"], ["getConfiguration", "node-cfg"])
+        ["removeConfiguration", "node-cfg"],
+        ["getConfiguration", "node-cfg"],
+    )
     assert changed["etag"] == "Mg==" and stale["error"], (changed, stale)
     assert not applied and not removed and missing["error"], (applied, removed, missing)
     assert hub.registry.request("GET", "/twins/node-cfg/modules/m").json["properties"]["desired"]["x"] == 1
@@ -166,7 +190,10 @@ def test_highest_priority_wins_and_other_properties_stay(hub):
     hub.registry.update_twin(device, {"properties": {"desired": {"a": 9, "own": True}}})
     assert desired(hub, device) == {"a": 2, "b": 1, "own": True}
     assert hub.registry.request("DELETE", "/configurations/high").status == 204
-    until(lambda: desired(hub, device) == {"a": 1, "b": 1, "own": True}, "the configuration with the next priority applies")
+    until(
+        lambda: desired(hub, device) == {"a": 1, "b": 1, "own": True},
+        "the configuration with the next priority applies",
+    )
     tag(hub, device, rank=None)
     assert desired(hub, device) == {"own": True}
     query = {"query": "SELECT deviceId FROM devices WHERE configurations.[[low]].status = 'Applied'"}
@@ -191,8 +218,14 @@ def test_connected_device_is_notified(hub, start):
 def test_condition_on_the_connection_state_is_re_evaluated(hub, start):
     device = hub.device("cfg-here")
     tag(hub, device, here=1)
-    here = {"targetCondition": "tags.here = 1 AND connectionState = 'Connected'", "content": {"deviceContent": device_content(here=5)}}
-    away = {"targetCondition": "tags.here = 1 AND connectionState = 'Disconnected'", "content": {"deviceContent": device_content(away=6)}}
+    here = {
+        "targetCondition": "tags.here = 1 AND connectionState = 'Connected'",
+        "content": {"deviceContent": device_content(here=5)},
+    }
+    away = {
+        "targetCondition": "tags.here = 1 AND connectionState = 'Disconnected'",
+        "content": {"deviceContent": device_content(away=6)},
+    }
     for name, body in (("here", here), ("away", away)):
         assert hub.registry.request("PUT", f"/configurations/{name}", body).status == 200
     until(lambda: desired(hub, device) == {"away": 6}, "the device is disconnected")

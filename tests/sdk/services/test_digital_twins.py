@@ -24,10 +24,13 @@ def test_python_sdk_reads_and_patches_digital_twins(hub):
     twin = digital.get_digital_twin(device.id)
     assert twin["$dtId"] == device.id
     assert twin["$metadata"]["target"]["desiredValue"] == 20
-    digital.update_digital_twin(device.id, [
-        {"op": "replace", "path": "/target", "value": 21},
-        {"op": "add", "path": "/part/rate", "value": 5},
-    ])
+    digital.update_digital_twin(
+        device.id,
+        [
+            {"op": "replace", "path": "/target", "value": 21},
+            {"op": "add", "path": "/part/rate", "value": 5},
+        ],
+    )
     desired = hub.registry.twin(device)["properties"]["desired"]
     assert desired["target"] == 21 and desired["part"] == {"__t": "c", "rate": 5}
     assert digital.get_digital_twin(device.id)["part"]["$metadata"]["rate"]["desiredValue"] == 5
@@ -66,7 +69,8 @@ def test_command_calls_a_direct_method(hub, start):
 async def test_plain_text_of_a_device_gets_quotes_only_inside_json(hub, device):
     connection = await Mqtt.connect(device)
     connection.on_publish = lambda topic, *_: connection.publish(
-        "$iothub/methods/res/200/?" + topic.split("?")[1], "done", qos=0)
+        "$iothub/methods/res/200/?" + topic.split("?")[1], "done", qos=0
+    )
     await connection.subscribe("$iothub/methods/POST/#", qos=0)
     answer = await asyncio.to_thread(hub.registry.request, "POST", f"/digitaltwins/{device.id}/commands/reboot", 1)
     assert (answer.status, answer.text) == (200, "done")

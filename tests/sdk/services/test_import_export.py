@@ -19,41 +19,62 @@ def twin(hub, device):
 
 def test_import_modes_work_and_are_case_insensitive(hub):
     keys = {"symmetricKey": {"primaryKey": KEY, "secondaryKey": KEY}}
-    job, log = import_lines(hub, [
-        {"id": "m-1", "importMode": "create", "authentication": keys},
-        {"id": "m-2", "tags": {"a": 1}, "properties": {"desired": {"b": {"c": 2}}, "reported": {"d": 3}}},
-        {"id": "m-2", "moduleId": "one", "importMode": "CreateOrUpdate", "authentication": keys},
-        {"id": "m-3", "importMode": "CREATE"},
-        {"id": "m-4", "importMode": "create"},
-        {"id": "m-5", "importMode": "create", "tags": {"z": 0}},
-    ])
+    job, log = import_lines(
+        hub,
+        [
+            {"id": "m-1", "importMode": "create", "authentication": keys},
+            {"id": "m-2", "tags": {"a": 1}, "properties": {"desired": {"b": {"c": 2}}, "reported": {"d": 3}}},
+            {"id": "m-2", "moduleId": "one", "importMode": "CreateOrUpdate", "authentication": keys},
+            {"id": "m-3", "importMode": "CREATE"},
+            {"id": "m-4", "importMode": "create"},
+            {"id": "m-5", "importMode": "create", "tags": {"z": 0}},
+        ],
+    )
     assert (job["status"], job["progress"], job["processedCount"], job["failedCount"]) == ("completed", 100, 6, 0)
     assert log == []
     assert hub.registry.get("m-1").json["authentication"]["symmetricKey"] == keys["symmetricKey"]
     made = twin(hub, "m-2")
-    assert (made["tags"], made["properties"]["desired"]["b"], made["properties"]["reported"]["d"]) == ({"a": 1}, {"c": 2}, 3)
+    assert (made["tags"], made["properties"]["desired"]["b"], made["properties"]["reported"]["d"]) == (
+        {"a": 1},
+        {"c": 2},
+        3,
+    )
     etag = {name: hub.registry.get(name).json["etag"] for name in ("m-1", "m-3", "m-4")}
-    job, log = import_lines(hub, [
-        {"id": "m-1", "importMode": "create"},
-        {"id": "m-1", "importMode": "Update", "status": "disabled", "authentication": keys},
-        {"id": "m-none", "importMode": "update"},
-        {"id": "m-3", "importMode": "updateIfMatchETag", "eTag": "AAAA"},
-        {"id": "m-3", "importMode": "UPDATEIFMATCHETAG", "eTag": etag["m-3"], "statusReason": "why"},
-        {"id": "m-4", "importMode": "createOrUpdateIfMatchETag", "eTag": "AAAA"},
-        {"id": "m-6", "importMode": "createOrUpdateIfMatchETag", "eTag": "AAAA"},
-        {"id": "m-2", "importMode": "updateTwin", "tags": {"a": None, "x": 1}},
-        {"id": "m-2", "moduleId": "one", "importMode": "UpdateTwin", "properties": {"desired": {"y": 1}}},
-        {"id": "m-5", "importMode": "updateTwinIfMatchETag", "twinETag": "AAAA", "tags": {"z": 1}},
-        {"id": "m-5", "importMode": "updateTwinIfMatchETag", "twinETag": twin(hub, "m-5")["etag"], "tags": {"z": 2}},
-        {"id": "m-4", "importMode": "deleteIfMatchETag", "eTag": "AAAA"},
-        {"id": "m-4", "importMode": "deleteIfMatchETag", "eTag": etag["m-4"]},
-        {"id": "m-2", "moduleId": "one", "importMode": "Delete"},
-        {"id": "m-none", "importMode": "delete"},
-    ])
+    job, log = import_lines(
+        hub,
+        [
+            {"id": "m-1", "importMode": "create"},
+            {"id": "m-1", "importMode": "Update", "status": "disabled", "authentication": keys},
+            {"id": "m-none", "importMode": "update"},
+            {"id": "m-3", "importMode": "updateIfMatchETag", "eTag": "AAAA"},
+            {"id": "m-3", "importMode": "UPDATEIFMATCHETAG", "eTag": etag["m-3"], "statusReason": "why"},
+            {"id": "m-4", "importMode": "createOrUpdateIfMatchETag", "eTag": "AAAA"},
+            {"id": "m-6", "importMode": "createOrUpdateIfMatchETag", "eTag": "AAAA"},
+            {"id": "m-2", "importMode": "updateTwin", "tags": {"a": None, "x": 1}},
+            {"id": "m-2", "moduleId": "one", "importMode": "UpdateTwin", "properties": {"desired": {"y": 1}}},
+            {"id": "m-5", "importMode": "updateTwinIfMatchETag", "twinETag": "AAAA", "tags": {"z": 1}},
+            {
+                "id": "m-5",
+                "importMode": "updateTwinIfMatchETag",
+                "twinETag": twin(hub, "m-5")["etag"],
+                "tags": {"z": 2},
+            },
+            {"id": "m-4", "importMode": "deleteIfMatchETag", "eTag": "AAAA"},
+            {"id": "m-4", "importMode": "deleteIfMatchETag", "eTag": etag["m-4"]},
+            {"id": "m-2", "moduleId": "one", "importMode": "Delete"},
+            {"id": "m-none", "importMode": "delete"},
+        ],
+    )
     assert (job["status"], job["processedCount"], job["failedCount"]) == ("completed", 15, 7)
     assert [(line["line"], line["deviceId"], line["errorCode"] // 1000) for line in log] == [
-        (1, "m-1", 409), (3, "m-none", 404), (4, "m-3", 412), (6, "m-4", 412), (10, "m-5", 412), (12, "m-4", 412),
-        (15, "m-none", 404)]
+        (1, "m-1", 409),
+        (3, "m-none", 404),
+        (4, "m-3", 412),
+        (6, "m-4", 412),
+        (10, "m-5", 412),
+        (12, "m-4", 412),
+        (15, "m-none", 404),
+    ]
     assert hub.registry.get("m-1").json["status"] == "disabled"
     assert hub.registry.get("m-3").json["statusReason"] == "why"
     assert hub.registry.get("m-4").status == 404
@@ -63,11 +84,20 @@ def test_import_modes_work_and_are_case_insensitive(hub):
 
 
 def test_invalid_lines_are_reported_and_others_imported(hub):
-    job, log = import_lines(hub, [
-        "\ufeff" + json.dumps({"id": "bad-1"}), "", "no json", '{"id":"bad id"}', '{"id":"bad-2","importMode":"never"}',
-        json.dumps({"id": "bad-3", "tags": {"$x": 1}}), json.dumps({"id": "bad-no", "moduleId": "m"}), "   ",
-        json.dumps({"id": "bad-4"}) + "\r",
-    ])
+    job, log = import_lines(
+        hub,
+        [
+            "\ufeff" + json.dumps({"id": "bad-1"}),
+            "",
+            "no json",
+            '{"id":"bad id"}',
+            '{"id":"bad-2","importMode":"never"}',
+            json.dumps({"id": "bad-3", "tags": {"$x": 1}}),
+            json.dumps({"id": "bad-no", "moduleId": "m"}),
+            "   ",
+            json.dumps({"id": "bad-4"}) + "\r",
+        ],
+    )
     assert (job["status"], job["processedCount"], job["failedCount"]) == ("completed", 9, 5)
     assert [line["line"] for line in log] == [3, 4, 5, 6, 7]
     assert all(line["errorStatus"] and 400_000 <= line["errorCode"] < 500_000 for line in log), log
@@ -82,12 +112,18 @@ def test_invalid_lines_are_reported_and_others_imported(hub):
 
 def test_invalid_jobs_are_refused_or_fail(hub):
     client, uri = container(hub)
-    for body in [{}, {"type": "export"}, {"type": "both", "outputBlobContainerUri": uri},
-                 {"type": "export", "outputBlobContainerUri": uri.replace("sig=", "sig=A")},
-                 {"type": "export", "outputBlobContainerUri": uri.partition("?")[0]},
-                 {"type": "import", "outputBlobContainerUri": uri}]:
+    for body in [
+        {},
+        {"type": "export"},
+        {"type": "both", "outputBlobContainerUri": uri},
+        {"type": "export", "outputBlobContainerUri": uri.replace("sig=", "sig=A")},
+        {"type": "export", "outputBlobContainerUri": uri.partition("?")[0]},
+        {"type": "import", "outputBlobContainerUri": uri},
+    ]:
         assert hub.registry.request("POST", "/jobs/create", body).status == 400, body
-    missing = create(hub, type="import", inputBlobContainerUri=uri, outputBlobContainerUri=uri, inputBlobName="none.txt")
+    missing = create(
+        hub, type="import", inputBlobContainerUri=uri, outputBlobContainerUri=uri, inputBlobName="none.txt"
+    )
     failed = wait_for_job(hub, missing["jobId"])
     assert failed["status"] == "failed" and "none.txt" in failed["failureReason"], failed
     assert "sig=" not in json.dumps(failed), "the signature is masked"
@@ -115,10 +151,15 @@ def test_service_sdks_import_and_export(hub):
     assert hub.registry.get("sdk-1").json["authentication"]["symmetricKey"] == line["authentication"]["symmetricKey"]
 
     jobs = Service(hub).manager.protocol.jobs
-    created = jobs.create_import_export_job(JobProperties(
-        type="export", output_blob_container_uri=uri, output_blob_name="by/python.txt", exclude_keys_in_export=True))
-    done = until(lambda: next((j for j in [jobs.get_import_export_job(created.job_id)] if j.status == "completed"), None),
-                 "completed")
+    created = jobs.create_import_export_job(
+        JobProperties(
+            type="export", output_blob_container_uri=uri, output_blob_name="by/python.txt", exclude_keys_in_export=True
+        )
+    )
+    done = until(
+        lambda: next((j for j in [jobs.get_import_export_job(created.job_id)] if j.status == "completed"), None),
+        "completed",
+    )
     assert (done.progress, done.end_time_utc is not None, done.failure_reason) == (100, True, None)
     assert created.job_id in [job.job_id for job in jobs.get_import_export_jobs()]
     line = by_identity(read_lines(client, "by/python.txt"))["sdk-1", None]

@@ -17,20 +17,41 @@ __all__ = ["azurite"]
 
 
 def test_exported_registry_is_equal_after_an_import(new_hub, azurite, tmp_path):
-    account = BlobServiceClient(f"{azurite}/{ACCOUNT}", credential={"account_name": ACCOUNT, "account_key": ACCOUNT_KEY})
+    account = BlobServiceClient(
+        f"{azurite}/{ACCOUNT}", credential={"account_name": ACCOUNT, "account_key": ACCOUNT_KEY}
+    )
     account_container = account.create_container("registry")
     token = generate_container_sas(
-        ACCOUNT, "registry", account_key=ACCOUNT_KEY, permission=ContainerSasPermissions(read=True, write=True, delete=True, list=True),
-        expiry="2099-01-01T00:00:00Z")
+        ACCOUNT,
+        "registry",
+        account_key=ACCOUNT_KEY,
+        permission=ContainerSasPermissions(read=True, write=True, delete=True, list=True),
+        expiry="2099-01-01T00:00:00Z",
+    )
     uri = f"{azurite}/{ACCOUNT}/registry?{token}"
 
     first = new_hub().start()
-    thumbprint = {"type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": "A" * 40, "secondaryThumbprint": "B" * 64}}
-    lines = [{"id": f"d{n}", "tags": {"n": n, "ä": "☃\n"}, "properties": {"desired": {"x": [1, {"y": 1.5}]}, "reported": {"r": n}}}
-             for n in range(700)]
-    lines += [{"id": f"d{n}", "moduleId": f"m{m}", "properties": {"desired": {"m": m}}} for n in range(0, 700, 7) for m in range(3)]
-    lines += [{"id": "x509", "authentication": thumbprint, "status": "disabled", "statusReason": "lost"},
-              {"id": "ca", "authentication": {"type": "certificateAuthority"}, "capabilities": {"iotEdge": True}}]
+    thumbprint = {
+        "type": "selfSigned",
+        "x509Thumbprint": {"primaryThumbprint": "A" * 40, "secondaryThumbprint": "B" * 64},
+    }
+    lines = [
+        {
+            "id": f"d{n}",
+            "tags": {"n": n, "ä": "☃\n"},
+            "properties": {"desired": {"x": [1, {"y": 1.5}]}, "reported": {"r": n}},
+        }
+        for n in range(700)
+    ]
+    lines += [
+        {"id": f"d{n}", "moduleId": f"m{m}", "properties": {"desired": {"m": m}}}
+        for n in range(0, 700, 7)
+        for m in range(3)
+    ]
+    lines += [
+        {"id": "x509", "authentication": thumbprint, "status": "disabled", "statusReason": "lost"},
+        {"id": "ca", "authentication": {"type": "certificateAuthority"}, "capabilities": {"iotEdge": True}},
+    ]
     job, log = import_lines(first, lines)
     assert (job["failedCount"], log) == (0, [])
     cli(first, "export", str(tmp_path / "devices.txt"))
@@ -42,7 +63,7 @@ def test_exported_registry_is_equal_after_an_import(new_hub, azurite, tmp_path):
     cli(first, "export", "--container-uri", uri)
     assert by_identity(read_lines(account_container, "devices.txt")) == by_identity(exported)
     without = cli(first, "export", "--exclude-keys")
-    assert len(without.stdout.splitlines()) == count and "primaryKey\":\"" not in without.stdout
+    assert len(without.stdout.splitlines()) == count and 'primaryKey":"' not in without.stdout
     first.stop()
 
     for source in [[str(tmp_path / "devices.txt")], ["--container-uri", uri]]:
@@ -56,7 +77,9 @@ def test_exported_registry_is_equal_after_an_import(new_hub, azurite, tmp_path):
             assert "moduleId" not in line or line["id"] in seen, "devices come before their modules"
             seen.add(line["id"])
         with BlobServiceClient.from_connection_string(second.storage, connection_verify=second.ca) as own:
-            assert [one.name for one in own.list_containers()] == ["ironhub-uploads"], "the temporary container is deleted"
+            assert [one.name for one in own.list_containers()] == ["ironhub-uploads"], (
+                "the temporary container is deleted"
+            )
         second.stop()
     assert read_lines(account_container, "importErrors.log") == []
 
@@ -77,8 +100,12 @@ def test_import_resumes_after_kills_and_handles_every_line_once(new_hub):
     job_id = create(hub, type="import", inputBlobContainerUri=uri, outputBlobContainerUri=uri)["jobId"]
     kills = 0
     for percent in [1, 20, 40, 60]:
-        now = until(lambda: next((j for j in [job(hub, job_id)] if j["progress"] >= percent or j["status"] == "completed"), None),
-                    f"{percent} %")
+        now = until(
+            lambda: next(
+                (j for j in [job(hub, job_id)] if j["progress"] >= percent or j["status"] == "completed"), None
+            ),
+            f"{percent} %",
+        )
         if now["status"] == "completed":
             break
         hub.kill()

@@ -104,16 +104,24 @@ def test_scheduled_jobs_are_listed_and_cancelled(hub, nodejs):
 def test_python_twin_and_method_jobs(hub, manager, online):
     device = hub.device("python-twin")
     request = JobRequest(
-        job_id="python-twin", type="scheduleUpdateTwin", query_condition=f"deviceId = '{device.id}'",
-        max_execution_time_in_seconds=60, update_twin=Twin(etag="*", properties=TwinProperties(desired={"a": 1})))
+        job_id="python-twin",
+        type="scheduleUpdateTwin",
+        query_condition=f"deviceId = '{device.id}'",
+        max_execution_time_in_seconds=60,
+        update_twin=Twin(etag="*", properties=TwinProperties(desired={"a": 1})),
+    )
     assert manager.create_scheduled_job("python-twin", request).job_id == "python-twin"
     until(lambda: manager.get_scheduled_job("python-twin").status == "completed", "the end of the twin job")
     assert hub.registry.twin(device)["properties"]["desired"]["a"] == 1
 
     call = CloudToDeviceMethod(method_name="echo", payload={"x": 1}, response_timeout_in_seconds=30)
     request = JobRequest(
-        job_id="python-method", type="scheduleDeviceMethod", query_condition=f"deviceId = '{online.id}'",
-        max_execution_time_in_seconds=60, cloud_to_device_method=call)
+        job_id="python-method",
+        type="scheduleDeviceMethod",
+        query_condition=f"deviceId = '{online.id}'",
+        max_execution_time_in_seconds=60,
+        cloud_to_device_method=call,
+    )
     manager.create_scheduled_job("python-method", request)
     until(lambda: manager.get_scheduled_job("python-method").status == "completed", "the end of the method job")
     found = manager.get_scheduled_job("python-method").device_job_statistics
@@ -127,8 +135,13 @@ def test_python_twin_and_method_jobs(hub, manager, online):
 def test_cancelled_method_job_does_not_delay_later_jobs(hub):
     for number in range(2):
         hub.device(f"called-{number}")
-    put = lambda name, **job: hub.registry.request("PUT", f"/jobs/v2/{name}", job)
-    get = lambda name: hub.registry.request("GET", f"/jobs/v2/{name}").json
+
+    def put(name, **job):
+        return hub.registry.request("PUT", f"/jobs/v2/{name}", job)
+
+    def get(name):
+        return hub.registry.request("GET", f"/jobs/v2/{name}").json
+
     condition = "STARTSWITH(deviceId, 'called-')"
     call = {"methodName": "m", "connectTimeoutInSeconds": 60, "responseTimeoutInSeconds": 5}
     put("called", type="scheduleDeviceMethod", cloudToDeviceMethod=call, queryCondition=condition)

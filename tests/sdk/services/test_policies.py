@@ -21,7 +21,10 @@ ARM = "/subscriptions/s/resourceGroups/g/providers/Microsoft.Devices/IotHubs/loc
 def cli(hub, *arguments, check=True):
     """Runs a command on the hub's data directory. Returns its standard output, or the process with `check=False`."""
     process = subprocess.run(
-        [os.environ["IRONHUB_BIN"], *arguments, "--data-dir", hub.data], capture_output=True, text=True, timeout=60,
+        [os.environ["IRONHUB_BIN"], *arguments, "--data-dir", hub.data],
+        capture_output=True,
+        text=True,
+        timeout=60,
         check=False,
     )
     assert not check or process.returncode == 0, process.stderr
@@ -36,13 +39,16 @@ def test_new_hub_has_five_policies(hub):
     listed = hub.registry.request("GET", "/policies")
     assert listed.status == 200
     rights = {policy["keyName"]: policy["rights"] for policy in listed.json["value"]}
-    assert rights.items() >= {
-        "iothubowner": "RegistryRead, RegistryWrite, ServiceConnect, DeviceConnect",
-        "service": "ServiceConnect",
-        "device": "DeviceConnect",
-        "registryRead": "RegistryRead",
-        "registryReadWrite": "RegistryRead, RegistryWrite",
-    }.items()
+    assert (
+        rights.items()
+        >= {
+            "iothubowner": "RegistryRead, RegistryWrite, ServiceConnect, DeviceConnect",
+            "service": "ServiceConnect",
+            "device": "DeviceConnect",
+            "registryRead": "RegistryRead",
+            "registryReadWrite": "RegistryRead, RegistryWrite",
+        }.items()
+    )
     assert hub.registry.request("POST", f"{ARM}/listkeys").json == listed.json
     service = hub.registry.request("POST", f"{ARM}/IotHubKeys/service/listkeys")
     assert service.json == hub.registry.request("GET", "/policies/service").json
@@ -74,8 +80,12 @@ def test_regenerated_key_replaces_the_old_one(hub):
 
 def test_invalid_policies_are_refused(hub):
     for name, body in [
-        ("bad", {}), ("bad", {"rights": ""}), ("bad", {"rights": "Everything"}), ("b%20d", {"rights": "RegistryRead"}),
-        ("bad", {"rights": "RegistryRead", "primaryKey": "short"}), ("bad", {"rights": "RegistryRead", "keyName": "x"}),
+        ("bad", {}),
+        ("bad", {"rights": ""}),
+        ("bad", {"rights": "Everything"}),
+        ("b%20d", {"rights": "RegistryRead"}),
+        ("bad", {"rights": "RegistryRead", "primaryKey": "short"}),
+        ("bad", {"rights": "RegistryRead", "keyName": "x"}),
         ("iothubowner", {"rights": "RegistryRead"}),
     ]:
         error(put(hub, name, **body), 400, "ArgumentInvalid")

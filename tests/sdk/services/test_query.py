@@ -36,8 +36,9 @@ def fleet(hub):
         tags = {"place": {"floor": floor(n), "building": building(n)}, "number": n, "list": [n, {"x": str(n)}]}
         if n % 7 == 0:
             tags["seventh"] = n % 2 == 0
-        hub.registry.update_twin(Identity(device_id(n)), {
-            "tags": tags, "properties": {"desired": {"interval": n / 2, "it's": "here"}}})
+        hub.registry.update_twin(
+            Identity(device_id(n)), {"tags": tags, "properties": {"desired": {"interval": n / 2, "it's": "here"}}}
+        )
         if n < 5:
             hub.registry.create_module(device_id(n), "cam")
             hub.registry.update_twin(Identity(device_id(n), "cam"), {"tags": {"lens": n}})
@@ -83,7 +84,7 @@ CONDITIONS = [
     ("tags.number >= 42", lambda n: n >= 42),
     ("NOT tags.number >= 42", lambda n: n < 42),
     ("NOT (tags.number > 5 AND tags.number < 45)", lambda n: not 5 < n < 45),
-    ("tags.number > 45 OR tags.number < 2 AND tags.place.building = \"B\"", lambda n: n > 45 or n == 1),
+    ('tags.number > 45 OR tags.number < 2 AND tags.place.building = "B"', lambda n: n > 45 or n == 1),
     ("tags.number % 7 = 2", lambda n: n % 7 == 2),
     ("tags.number * 2 + 1 = 21", lambda n: n == 10),
     ("(tags.number + 2) / 4 = 3", lambda n: n == 10),
@@ -138,13 +139,16 @@ def test_column_name_is_the_alias_or_the_last_path_segment(fleet):
 
 def test_modules_are_queried_as_rows(fleet):
     matches = rows(fleet, "SELECT deviceId, moduleId, status, tags.lens FROM devices.modules")
-    expected = [{"deviceId": device_id(n), "moduleId": "cam", "status": "enabled" if n else "disabled", "lens": n}
-                for n in range(5)]
+    expected = [
+        {"deviceId": device_id(n), "moduleId": "cam", "status": "enabled" if n else "disabled", "lens": n}
+        for n in range(5)
+    ]
     assert sorted(matches, key=lambda row: row["lens"]) == expected
     pages, token = [], None
     while token or not pages:
         answer = run_query(
-            fleet, "SELECT moduleId FROM devices.modules WHERE deviceId IN ['q-00', 'q-01', 'q-09']", 1, token)
+            fleet, "SELECT moduleId FROM devices.modules WHERE deviceId IN ['q-00', 'q-01', 'q-09']", 1, token
+        )
         pages.append(answer.json)
         token = answer.headers["x-ms-continuation"]
     assert pages == [[{"moduleId": "cam"}]] * 2
@@ -154,8 +158,11 @@ def test_modules_are_queried_as_rows(fleet):
 def test_aggregates_and_group_by(fleet):
     where = "FROM devices WHERE startswith(deviceId, 'q-')"
     assert rows(fleet, f"SELECT COUNT() AS n {where}") == [{"n": DEVICES}]
-    matches = rows(fleet, f"SELECT COUNT(), SUM(tags.number) AS sum, AVG(tags.number) AS mean, MIN(tags.number) AS low, "
-                        f"MAX(deviceId) AS high {where}")
+    matches = rows(
+        fleet,
+        f"SELECT COUNT(), SUM(tags.number) AS sum, AVG(tags.number) AS mean, MIN(tags.number) AS low, "
+        f"MAX(deviceId) AS high {where}",
+    )
     assert matches == [{"$1": 50, "sum": 1225, "mean": 24.5, "low": 0, "high": "q-49"}]
     matches = rows(fleet, f"SELECT tags.place.building, COUNT() AS n {where} GROUP BY tags.place.building")
     assert matches == [{"building": "A", "n": 25}, {"building": "B", "n": 25}]
@@ -188,11 +195,14 @@ def test_python_sdk_reads_all_pages(fleet, service):
 
 def test_node_sdk_reads_all_pages(fleet, agent):
     agent.ask("service", client="query", transport="amqp", connectionString=fleet.service)
-    matches = agent.ask("query", client="query", text="SELECT * FROM devices WHERE startswith(deviceId, 'q-')", size=9,
-                      twins=True)
+    matches = agent.ask(
+        "query", client="query", text="SELECT * FROM devices WHERE startswith(deviceId, 'q-')", size=9, twins=True
+    )
     assert [len(page) for page in matches] == [9] * 5 + [5]
     assert sorted(device for page in matches for device in page) == [device_id(n) for n in range(DEVICES)]
-    matches = agent.ask("query", client="query", text="SELECT tags.number AS n FROM devices WHERE tags.number > 47", size=1)
+    matches = agent.ask(
+        "query", client="query", text="SELECT tags.number AS n FROM devices WHERE tags.number > 47", size=1
+    )
     assert sorted(row["n"] for page in matches for row in page) == [48, 49]
     agent.ask("serviceClose", client="query")
 
@@ -219,17 +229,20 @@ def expect_error(answer, status, code, part):
     assert part in answer.json["Message"], answer
 
 
-@pytest.mark.parametrize("text, part", [
-    ("SELECT * FROM devices WHERE tags.x = ", "at character 38: "),
-    ("SELECT * FROM devices WHERE tags.x == 1", "at character 37: "),
-    ("SELECT * FROM nothing", "at character 15: "),
-    ("SELECT deviceId", "at character 16: "),
-    ("SELECT tags.x, COUNT() FROM devices", "at character 8: "),
-    ("SELECT * FROM devices WHERE tags.x = 'open", "at character 38: "),
-    ("DROP TABLE devices", "at character 1: "),
-    ("", "at character 1: "),
-    ("SELECT * FROM devices WHERE deviceId = '" + "x" * 8192 + "'", "8192"),
-])
+@pytest.mark.parametrize(
+    "text, part",
+    [
+        ("SELECT * FROM devices WHERE tags.x = ", "at character 38: "),
+        ("SELECT * FROM devices WHERE tags.x == 1", "at character 37: "),
+        ("SELECT * FROM nothing", "at character 15: "),
+        ("SELECT deviceId", "at character 16: "),
+        ("SELECT tags.x, COUNT() FROM devices", "at character 8: "),
+        ("SELECT * FROM devices WHERE tags.x = 'open", "at character 38: "),
+        ("DROP TABLE devices", "at character 1: "),
+        ("", "at character 1: "),
+        ("SELECT * FROM devices WHERE deviceId = '" + "x" * 8192 + "'", "8192"),
+    ],
+)
 def test_syntax_error_contains_the_position(hub, text, part):
     expect_error(run_query(hub, text), 400, "ArgumentInvalid", part)
 
@@ -242,8 +255,10 @@ def test_body_without_a_query_is_refused(hub, body):
 def test_invalid_page_size_is_refused(fleet):
     expect_error(run_query(fleet, "SELECT * FROM devices", "many"), 400, "ArgumentInvalid", "x-ms-max-item-count")
     for size in ("0", "-1", ""):
-        assert DEVICES <= len(run_query(fleet, "SELECT * FROM devices", size).json) <= 100, "expected the default page size"
-    assert len(run_query(fleet, "SELECT * FROM devices", 10 ** 12).json) >= DEVICES
+        assert DEVICES <= len(run_query(fleet, "SELECT * FROM devices", size).json) <= 100, (
+            "expected the default page size"
+        )
+    assert len(run_query(fleet, "SELECT * FROM devices", 10**12).json) >= DEVICES
 
 
 def test_continuation_token_is_bound_to_query_and_hub(fleet):
@@ -258,11 +273,19 @@ def test_continuation_token_is_bound_to_query_and_hub(fleet):
 
 
 def test_queries_require_service_connect(hub):
-    expect_error(hub.registry.request("POST", PATH, {"query": "SELECT * FROM devices"}, authorization=""),
-            401, "IotHubUnauthorized", "Authorization")
+    expect_error(
+        hub.registry.request("POST", PATH, {"query": "SELECT * FROM devices"}, authorization=""),
+        401,
+        "IotHubUnauthorized",
+        "Authorization",
+    )
     device = hub.device("asks-1")
-    expect_error(hub.registry.request("POST", PATH, {"query": "SELECT * FROM devices"}, authorization=device.token()),
-            401, "IotHubUnauthorized", "")
+    expect_error(
+        hub.registry.request("POST", PATH, {"query": "SELECT * FROM devices"}, authorization=device.token()),
+        401,
+        "IotHubUnauthorized",
+        "",
+    )
 
 
 async def test_connection_state_is_updated_in_queries(hub):
@@ -285,8 +308,12 @@ async def test_connection_state_is_updated_in_queries(hub):
 def test_command_line_reads_all_pages(fleet):
     def query(*arguments):
         return subprocess.run(
-            [os.environ["IRONHUB_BIN"], "query", *arguments, "--data-dir", fleet.data], capture_output=True, text=True,
-            timeout=LIMIT, check=False)
+            [os.environ["IRONHUB_BIN"], "query", *arguments, "--data-dir", fleet.data],
+            capture_output=True,
+            text=True,
+            timeout=LIMIT,
+            check=False,
+        )
 
     text = "SELECT deviceId, tags.number AS n FROM devices WHERE startswith(deviceId, 'q-')"
     process = query(text, "--page-size", "7", "--json")

@@ -54,11 +54,18 @@ def test_job_results_are_queried_by_device(new_hub):
     for n in range(5):
         hub.registry.create(device_id(n))
     for job in ("job-1", "job-2"):
-        body = {"jobId": job, "type": "scheduleUpdateTwin", "queryCondition": "deviceId != 'q-04'",
-                "updateTwin": {"etag": "*", "tags": {"by": job}}, "maxExecutionTimeInSeconds": 60}
+        body = {
+            "jobId": job,
+            "type": "scheduleUpdateTwin",
+            "queryCondition": "deviceId != 'q-04'",
+            "updateTwin": {"etag": "*", "tags": {"by": job}},
+            "maxExecutionTimeInSeconds": 60,
+        }
         assert hub.registry.request("PUT", f"/jobs/v2/{job}", body).status == 200
-        until(lambda job=job: hub.registry.request("GET", f"/jobs/v2/{job}").json["status"] == "completed",
-              "the end of the job")
+        until(
+            lambda job=job: hub.registry.request("GET", f"/jobs/v2/{job}").json["status"] == "completed",
+            "the end of the job",
+        )
     found, token, pages = [], None, 0
     while token or not pages:
         answer = run_query(hub, "SELECT * FROM devices.jobs", 3, token)
@@ -67,7 +74,8 @@ def test_job_results_are_queried_by_device(new_hub):
         token, pages = answer.headers["x-ms-continuation"], pages + 1
     assert pages == 3
     assert sorted((row["jobId"], row["deviceId"]) for row in found) == [
-        (job, device_id(n)) for job in ("job-1", "job-2") for n in range(4)]
+        (job, device_id(n)) for job in ("job-1", "job-2") for n in range(4)
+    ]
     (row,) = rows(hub, "SELECT * FROM devices.jobs WHERE devices.jobs.jobId = 'job-2' AND deviceId = 'q-01'")
     assert (row["jobType"], row["status"]) == ("scheduleUpdateTwin", "completed")
 
@@ -83,8 +91,12 @@ def test_examples_of_the_documentation_work(new_hub):
     for line in examples.splitlines():
         _, *arguments = shlex.split(line)
         process = subprocess.run(
-            [os.environ["IRONHUB_BIN"], *arguments, "--data-dir", hub.data], capture_output=True, text=True,
-            timeout=LIMIT, check=False)
+            [os.environ["IRONHUB_BIN"], *arguments, "--data-dir", hub.data],
+            capture_output=True,
+            text=True,
+            timeout=LIMIT,
+            check=False,
+        )
         assert process.returncode == 0, f"{line}: {process}"
         outputs.append(process.stdout)
     assert outputs[0].startswith("d1\tenabled\tDisconnected\t")

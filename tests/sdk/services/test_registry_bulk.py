@@ -103,7 +103,8 @@ def test_python_sdk_creates_and_deletes_devices_in_bulk(hub, service):
         return [ExportImportDevice(id=f"bulk-py-{n}", import_mode=mode, **more) for n in range(100)]
 
     result = service.manager.bulk_create_or_update_devices(
-        devices("create", authentication=keys, status="enabled", tags={"by": "python"}))
+        devices("create", authentication=keys, status="enabled", tags={"by": "python"})
+    )
     assert result.is_successful and result.errors == []
     assert hub.registry.get("bulk-py-99").json["authentication"]["symmetricKey"]["primaryKey"] == key
     assert hub.registry.request("GET", "/twins/bulk-py-99").json["tags"] == {"by": "python"}

@@ -31,6 +31,7 @@ HUB = AzureHub
 def call(hub):
     """Returns a function that calls the crate and returns the SDK's response."""
     with Tunnel() as tunnel:
+
         def call(name, **fields):
             request = {"connectionString": hub.service, "call": name, **fields}
             return ask(hub, "rust", "service", request, HTTPS_PROXY=tunnel.url)
@@ -85,7 +86,9 @@ def test_module_is_created_updated_and_deleted(hub, call):
 
 def test_twin_is_patched_and_replaced(hub, call):
     device = hub.device("rust-twin")
-    twin = call("update_twin", device=device.id, tags={"floor": "1", "room": "a"}, desired={"rate": 5, "nested": {"a": [1]}})
+    twin = call(
+        "update_twin", device=device.id, tags={"floor": "1", "room": "a"}, desired={"rate": 5, "nested": {"a": [1]}}
+    )
     assert (twin["tags"], twin["desired"]["nested"]) == ({"floor": "1", "room": "a"}, {"a": [1]})
     assert call("get_twin", device=device.id) == twin
     changed = call("replace_twin", device=device.id, tags={"floor": "2"}, desired={"rate": 6}, etag=twin["etag"])
@@ -125,15 +128,23 @@ def test_queries_return_all_pages(hub, call):
 def test_configuration_is_applied_updated_and_deleted(hub, call):
     device = hub.device("rust-configured")
     hub.registry.update_twin(device, {"tags": {"chill": "rust"}})
-    wanted = {"id": "rust-cfg", "condition": "tags.chill = 'rust'", "content": {"properties.desired.chiller": {"t": 66}}}
+    wanted = {
+        "id": "rust-cfg",
+        "condition": "tags.chill = 'rust'",
+        "content": {"properties.desired.chiller": {"t": 66}},
+    }
     metric = ["done", "SELECT deviceId FROM devices WHERE properties.desired.chiller.t = 66"]
     created = call("create_configuration", **wanted, metric=metric)
     assert (created["id"], created["priority"], created["labels"]) == ("rust-cfg", 10, {"made": "rust"})
     assert created["metrics"]["queries"] == dict([metric])
-    until(lambda: hub.registry.twin(device)["properties"]["desired"].get("chiller") == {"t": 66},
-          "the configuration is applied")
-    until(lambda: call("get_configuration", id="rust-cfg")["systemMetrics"]["results"].get("appliedCount") == 1,
-          "the number of configured devices")
+    until(
+        lambda: hub.registry.twin(device)["properties"]["desired"].get("chiller") == {"t": 66},
+        "the configuration is applied",
+    )
+    until(
+        lambda: call("get_configuration", id="rust-cfg")["systemMetrics"]["results"].get("appliedCount") == 1,
+        "the number of configured devices",
+    )
     changed = call("update_configuration", **wanted, etag=created["etag"])
     assert changed["priority"] == 11
     expect_error(412, call, "delete_configuration", id="rust-cfg", etag=created["etag"])

@@ -88,7 +88,8 @@ def test_python_module_and_twin_calls(hub, service):
     module = manager.get_module_twin("py-owner", "sas")
     assert (module.tags, module.properties.desired["m"]) == ({"of": "module"}, 1)
     found = manager.query_iot_hub(
-        QuerySpecification(query="SELECT * FROM devices.modules WHERE deviceId = 'py-owner'"), None, 10)
+        QuerySpecification(query="SELECT * FROM devices.modules WHERE deviceId = 'py-owner'"), None, 10
+    )
     assert sorted(twin.module_id for twin in found.items) == ["ca", "sas", "x509"]
     assert status_of(manager.delete_module, "py-owner", "sas", "AAAA") == 412
     manager.delete_module("py-owner", "sas")

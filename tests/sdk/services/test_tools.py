@@ -20,7 +20,8 @@ from waiting import LIMIT, until
 
 
 @pytest.mark.parametrize(
-    ("tool", "scenario"), SCENARIOS, ids=[f"{tool}-{name}".replace(" ", "-") for tool, name in SCENARIOS])
+    ("tool", "scenario"), SCENARIOS, ids=[f"{tool}-{name}".replace(" ", "-") for tool, name in SCENARIOS]
+)
 def test_requests_of_the_tool_get_the_expected_responses(hub, tool, scenario):
     Replay(hub, tool, f"tool-{uuid.uuid4().hex[:12]}").run(scenario)
 
@@ -62,8 +63,13 @@ async def partitions(address, entity, auth):
     try:
         await client.open_async()
         answer = await client.mgmt_request_async(
-            uamqp.Message(application_properties={"name": entity}), b"READ", op_type=b"com.microsoft:eventhub",
-            status_code_field=b"status-code", description_fields=b"status-description", timeout=LIMIT * 1000)
+            uamqp.Message(application_properties={"name": entity}),
+            b"READ",
+            op_type=b"com.microsoft:eventhub",
+            status_code_field=b"status-code",
+            description_fields=b"status-description",
+            timeout=LIMIT * 1000,
+        )
         found = answer.get_data()
         assert int(found[b"partition_count"]) == len(found[b"partition_ids"])
         return [partition.decode() for partition in found[b"partition_ids"]]
@@ -78,7 +84,8 @@ async def monitor_events(hub, device, since):
 
     def auth():
         return authentication.SASTokenAsync.from_shared_access_key(
-            f"sb://{host}/{entity}", parts["SharedAccessKeyName"], parts["SharedAccessKey"])
+            f"sb://{host}/{entity}", parts["SharedAccessKeyName"], parts["SharedAccessKey"]
+        )
 
     found = []
     shared = auth()
@@ -115,7 +122,9 @@ def test_azure_cli_monitors_events(hub, device):
 def test_azure_cli_sends_a_message_and_receives_feedback(hub, device):
     trust(hub.ca)
     sent = f"m-{uuid.uuid4()}"
-    properties = uamqp.message.MessageProperties(message_id=sent, content_encoding="utf-8", content_type="application/json")
+    properties = uamqp.message.MessageProperties(
+        message_id=sent, content_encoding="utf-8", content_type="application/json"
+    )
     properties.to = f"/devices/{device.id}/messages/devicebound"
     properties.absolute_expiry_time = round(time.time() * 1000) + 3_600_000
     message = uamqp.Message(b'{"a": 1}', properties=properties, application_properties={"k": "v", "iothub-ack": "full"})
@@ -143,5 +152,7 @@ def test_iot_explorer_monitors_events(hub, device):
     found = node(hub, "explorer.mjs", {"connectionString": hub.service, "device": device.id, "after": since})
     entity = eventhub.entity(hub)
     assert found == {
-        "hostname": "localhost", "address": f"amqps://localhost:5671/{entity}/$management",
-        "event": {"body": {"t": 21}, "properties": {"k": "v"}, "device": device.id}}
+        "hostname": "localhost",
+        "address": f"amqps://localhost:5671/{entity}/$management",
+        "event": {"body": {"t": 21}, "properties": {"k": "v"}, "device": device.id},
+    }

@@ -54,8 +54,9 @@ def test_account_key_signs_requests(hub, account, container):
     assert container.download_blob("a folder/ä#1").readall() == CONTENT
     assert [one.name for one in container.list_blobs(name_starts_with="a ", include=["metadata"])] == [blob.blob_name]
     wrong = base64.b64encode(b"another key").decode()
-    with BlobServiceClient(account.url, {"account_name": account.account_name, "account_key": wrong},
-                           connection_verify=hub.ca) as other:
+    with BlobServiceClient(
+        account.url, {"account_name": account.account_name, "account_key": wrong}, connection_verify=hub.ca
+    ) as other:
         assert refusal(lambda: list(other.list_containers())) == (403, "AuthenticationFailed")
 
 
@@ -63,27 +64,51 @@ def test_programs_can_sign_urls_with_the_account_key(hub, account, container):
     key = {"account_name": account.account_name, "account_key": account.credential.account_key}
     soon = datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1)
     container.upload_blob("a/b", b"content")
-    token = generate_blob_sas(**key, container_name=container.container_name, blob_name="a/b", expiry=soon,
-                              permission=BlobSasPermissions(read=True))
+    token = generate_blob_sas(
+        **key,
+        container_name=container.container_name,
+        blob_name="a/b",
+        expiry=soon,
+        permission=BlobSasPermissions(read=True),
+    )
     blob = BlobClient.from_blob_url(f"{container.get_blob_client('a/b').url}?{token}", connection_verify=hub.ca)
     assert blob.download_blob().readall() == b"content"
     assert refusal(blob.upload_blob, b"x", overwrite=True) == (403, "AuthorizationPermissionMismatch")
-    headers = {"cache_control": "no-cache", "content_disposition": 'attachment; filename="a b.csv"', "content_encoding": "identity",
-               "content_language": "de", "content_type": "text/csv"}
-    token = generate_blob_sas(**key, container_name=container.container_name, blob_name="a/b", expiry=soon,
-                              permission=BlobSasPermissions(read=True), **headers)
+    headers = {
+        "cache_control": "no-cache",
+        "content_disposition": 'attachment; filename="a b.csv"',
+        "content_encoding": "identity",
+        "content_language": "de",
+        "content_type": "text/csv",
+    }
+    token = generate_blob_sas(
+        **key,
+        container_name=container.container_name,
+        blob_name="a/b",
+        expiry=soon,
+        permission=BlobSasPermissions(read=True),
+        **headers,
+    )
     blob = BlobClient.from_blob_url(f"{container.get_blob_client('a/b').url}?{token}", connection_verify=hub.ca)
     for shown in (blob.get_blob_properties().content_settings, blob.download_blob().properties.content_settings):
         assert headers.items() <= dict(shown).items()
 
-    token = generate_container_sas(**key, container_name=container.container_name, expiry=soon,
-                                   permission=ContainerSasPermissions(read=True, list=True, write=True))
+    token = generate_container_sas(
+        **key,
+        container_name=container.container_name,
+        expiry=soon,
+        permission=ContainerSasPermissions(read=True, list=True, write=True),
+    )
     whole = ContainerClient.from_container_url(f"{container.url}?{token}", connection_verify=hub.ca)
     whole.upload_blob("c", b"x")
     assert [one.name for one in whole.list_blobs()] == ["a/b", "c"]
 
-    token = generate_account_sas(**key, resource_types=ResourceTypes(service=True, container=True, object=True),
-                                 permission=AccountSasPermissions(read=True, list=True), expiry=soon)
+    token = generate_account_sas(
+        **key,
+        resource_types=ResourceTypes(service=True, container=True, object=True),
+        permission=AccountSasPermissions(read=True, list=True),
+        expiry=soon,
+    )
     with BlobServiceClient(account.url, token, connection_verify=hub.ca) as reader:
         assert container.container_name in [one.name for one in reader.list_containers()]
         assert refusal(reader.delete_container, container.container_name)[0] == 403
@@ -172,7 +197,10 @@ def test_tools_can_detect_the_features_of_the_account(account, container):
 
 
 def test_shell_can_evaluate_the_output_of_ironhub_env(hub):
-    output = subprocess.run([os.environ["IRONHUB_BIN"], "env", "--data-dir", hub.data], capture_output=True, text=True,
-                          check=True).stdout
-    variables = subprocess.run(["sh", "-c", f"eval {shlex.quote(output)}; env"], capture_output=True, text=True, check=True).stdout
+    output = subprocess.run(
+        [os.environ["IRONHUB_BIN"], "env", "--data-dir", hub.data], capture_output=True, text=True, check=True
+    ).stdout
+    variables = subprocess.run(
+        ["sh", "-c", f"eval {shlex.quote(output)}; env"], capture_output=True, text=True, check=True
+    ).stdout
     assert {f"{name}={value}" for name, value in hub.settings.items()} <= set(variables.splitlines())

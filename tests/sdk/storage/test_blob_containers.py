@@ -38,7 +38,10 @@ def expect_error(call, *arguments, **options):
 def sas(hub, *arguments):
     """Runs `ironhub storage sas`; returns (exit code, standard output, standard error)."""
     result = subprocess.run(
-        [os.environ["IRONHUB_BIN"], "storage", "sas", *arguments], capture_output=True, text=True, check=False,
+        [os.environ["IRONHUB_BIN"], "storage", "sas", *arguments],
+        capture_output=True,
+        text=True,
+        check=False,
         env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)},
     )
     return result.returncode, result.stdout.strip(), result.stderr
@@ -80,7 +83,9 @@ def test_invalid_container_names_are_refused(account):
 
 
 def test_blobs_are_listed_in_pages_by_name(container):
-    wanted = sorted([f"folder/{n:02}" for n in range(20)] + ["a&b<c>\"'", "a b", "ä/ö", "z", "x/y/z", "Z"], key=str.encode)
+    wanted = sorted(
+        [f"folder/{n:02}" for n in range(20)] + ["a&b<c>\"'", "a b", "ä/ö", "z", "x/y/z", "Z"], key=str.encode
+    )
     for name in wanted:
         container.upload_blob(name, name.encode(), metadata={"of": name.encode().hex()})
     pages = [[blob.name for blob in page] for page in container.list_blobs(results_per_page=7).by_page()]
@@ -93,7 +98,9 @@ def test_blobs_are_listed_in_pages_by_name(container):
     (listed,) = container.list_blobs(name_starts_with="z")
     assert (listed.etag, listed.last_modified) == (facts.etag.strip('"'), facts.last_modified)
     assert listed.content_settings.content_md5 == facts.content_settings.content_md5
-    assert [blob.name for blob in container.list_blobs(name_starts_with="folder/1")] == [f"folder/{n}" for n in range(10, 20)]
+    assert [blob.name for blob in container.list_blobs(name_starts_with="folder/1")] == [
+        f"folder/{n}" for n in range(10, 20)
+    ]
     assert list(container.list_blobs(name_starts_with="nothing")) == []
     # One level, in pages as well.
     level = [entry.name for page in container.walk_blobs(results_per_page=3).by_page() for entry in page]
@@ -113,7 +120,10 @@ def test_pages_stay_consistent_while_blobs_change(container):
     container.upload_blob("55", b"")
     seen += [blob.name for page in pages for blob in page]
     assert seen == ["0", "1", "2", "3", "5", "55", "6", "7", "8", "9"]
-    assert expect_error(lambda: list(next(container.list_blobs().by_page("no marker!")))) == (400, "InvalidQueryParameterValue")
+    assert expect_error(lambda: list(next(container.list_blobs().by_page("no marker!")))) == (
+        400,
+        "InvalidQueryParameterValue",
+    )
 
 
 def test_metadata_and_properties_change_without_the_content(container):
@@ -175,7 +185,11 @@ def test_container_url_gives_access_to_its_container_only(hub, account, containe
     assert expect_error(reader.upload_blob, "c", b"x") == mismatch
     assert expect_error(reader.delete_blob, "a/b") == mismatch
     assert expect_error(reader.delete_container) == mismatch
-    for other in (address.replace(name, "ironhub-uploads"), address.replace("sp=rl", "sp=rwl"), address.split("&sig")[0]):
+    for other in (
+        address.replace(name, "ironhub-uploads"),
+        address.replace("sp=rl", "sp=rwl"),
+        address.split("&sig")[0],
+    ):
         client = ContainerClient.from_container_url(other, connection_verify=hub.ca)
         assert expect_error(lambda c=client: list(c.list_blobs())) == (403, "AuthenticationFailed"), other
 

@@ -16,10 +16,15 @@ NAME = "firmware/image 2.1.bin"
 @pytest.fixture(params=["--http1.1", "--http2"])
 def curl(request, hub, tmp_path):
     """Returns a function that downloads to the file `download`, and returns the status and the headers."""
+
     def download(url, *flags):
         output = subprocess.run(
             ["curl", "-sS", request.param, "--cacert", hub.ca, "-D", "-", "-o", tmp_path / "download", *flags, url],
-            capture_output=True, text=True, timeout=LIMIT, check=False)
+            capture_output=True,
+            text=True,
+            timeout=LIMIT,
+            check=False,
+        )
         assert output.stdout, output.stderr
         status, *lines = output.stdout.strip().splitlines()
         return int(status.split()[1]), {name.lower(): value for name, value in (line.split(": ", 1) for line in lines)}
@@ -34,7 +39,9 @@ def blob(hub):
 
 @pytest.fixture
 def url(hub, blob):
-    return cli(hub, "storage", "sas", "--container", blob.container_name, "--blob", NAME, "--permissions", "r").stdout.strip()
+    return cli(
+        hub, "storage", "sas", "--container", blob.container_name, "--blob", NAME, "--permissions", "r"
+    ).stdout.strip()
 
 
 def test_interrupted_download_can_be_resumed(curl, url, tmp_path):

@@ -60,10 +60,17 @@ OF_THE_SERVER = {"connection", "content-length", "date", "keep-alive", "server",
 ONLY_IN_ERRORS_OF_THE_HUB = {"x-ms-client-request-id", "x-ms-version"}
 ONLY_IN_RESULTS_OF_THE_HUB = {
     # Browsers must not run the content of a blob.
-    "content-security-policy", "x-content-type-options",
+    "content-security-policy",
+    "x-content-type-options",
     # Checksums and properties that clients may ignore.
-    "content-md5", "x-ms-content-crc64", "x-ms-access-tier", "x-ms-access-tier-inferred", "x-ms-request-server-encrypted",
-    "x-ms-default-encryption-scope", "x-ms-deny-encryption-scope-override", "x-ms-immutable-storage-with-versioning-enabled",
+    "content-md5",
+    "x-ms-content-crc64",
+    "x-ms-access-tier",
+    "x-ms-access-tier-inferred",
+    "x-ms-request-server-encrypted",
+    "x-ms-default-encryption-scope",
+    "x-ms-deny-encryption-scope-override",
+    "x-ms-immutable-storage-with-versioning-enabled",
 }
 ONLY_IN_RESULTS_OF_AZURITE = {
     # Azure sends these only after a change of the tier, for a range, and if the request had a checksum.
@@ -78,15 +85,29 @@ ONLY_IN_RESULTS_OF_AZURITE = {
 def answers(url, account, key, **options):
     """Returns the status, the error code and the names of the headers of each response."""
     token = generate_account_sas(
-        account, key, ResourceTypes(service=True, container=True, object=True), AccountSasPermissions.from_string("rwdlac"),
-        datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1))
+        account,
+        key,
+        ResourceTypes(service=True, container=True, object=True),
+        AccountSasPermissions.from_string("rwdlac"),
+        datetime.datetime.now(datetime.UTC) + datetime.timedelta(hours=1),
+    )
 
     def send(line, headers=None, content=b""):
         method, target = line.split()
         headers = {"x-ms-version": "2024-08-04", "x-ms-client-request-id": "1", **(headers or {})}
-        answer = session.request(method, f"{url}{target}{'&' if '?' in target else '?'}{token}", headers=headers,
-                                 data=content, timeout=60, **options)
-        return answer.status_code, answer.headers.get("x-ms-error-code"), set(map(str.lower, answer.headers)) - OF_THE_SERVER
+        answer = session.request(
+            method,
+            f"{url}{target}{'&' if '?' in target else '?'}{token}",
+            headers=headers,
+            data=content,
+            timeout=60,
+            **options,
+        )
+        return (
+            answer.status_code,
+            answer.headers.get("x-ms-error-code"),
+            set(map(str.lower, answer.headers)) - OF_THE_SERVER,
+        )
 
     with requests.Session() as session:
         return [send(*request) for request in REQUESTS]

@@ -54,7 +54,12 @@ def java_error_code(call, *arguments):
 
 def test_java_sdk_uses_blobs(java, job, tmp_path):
     sdk = java.azure.storage.blob
-    blobs = sdk.BlobServiceClientBuilder().connectionString(job["storage"]).buildClient().createBlobContainer(job["container"])
+    blobs = (
+        sdk.BlobServiceClientBuilder()
+        .connectionString(job["storage"])
+        .buildClient()
+        .createBlobContainer(job["container"])
+    )
     whole = blobs.getBlobClient("whole")
     whole.uploadFromFile(job["file"])
     blocks = blobs.getBlobClient("a folder/blocks ä#1")
@@ -72,8 +77,10 @@ def test_java_sdk_uses_blobs(java, job, tmp_path):
         return digest(file.read_bytes())
 
     results["range"] = download(blocks, sdk.models.BlobRange(1_000_000, 500_001))
-    results["pages"] = [{item.getName(): download(blobs.getBlobClient(item.getName())) for item in page.getValue()}
-                        for page in blobs.listBlobs().iterableByPage(2)]
+    results["pages"] = [
+        {item.getName(): download(blobs.getBlobClient(item.getName())) for item in page.getValue()}
+        for page in blobs.listBlobs().iterableByPage(2)
+    ]
     leases = sdk.specialized.BlobLeaseClientBuilder().blobClient(whole)
     owner = leases.buildClient()
     owner.acquireLease(60)

@@ -51,7 +51,7 @@ def test_python_sdk_reports_refusals(device):
 def test_python_sdk_stages_and_lists_blocks(device):
     blob = client(device, "staged")
     for number in range(3):
-        blob.stage_block(f"{number:06}", CONTENT[number * 1000:(number + 1) * 1000], validate_content=True)
+        blob.stage_block(f"{number:06}", CONTENT[number * 1000 : (number + 1) * 1000], validate_content=True)
     committed, waiting = blob.get_block_list("all")
     assert (committed, [block.size for block in waiting]) == ([], [1000] * 3)
     blob.commit_block_list([BlobBlock(f"{number:06}") for number in (2, 0)])
@@ -62,9 +62,13 @@ def test_python_sdk_stages_and_lists_blocks(device):
 
 def test_node_sdk_uploads_and_downloads(device):
     names = ["whole.bin", "blocks/my file.bin"]
-    results = node(device.hub, "blob.mjs", [
-        {"url": url(storage_info(device, name)), "size": len(CONTENT), "single": single}
-        for name, single in zip(names, [8 << 20, 1 << 18], strict=True)
-    ])
+    results = node(
+        device.hub,
+        "blob.mjs",
+        [
+            {"url": url(storage_info(device, name)), "size": len(CONTENT), "single": single}
+            for name, single in zip(names, [8 << 20, 1 << 18], strict=True)
+        ],
+    )
     assert results == [{"uploaded": 201, "size": len(CONTENT), "same": True, "again": "BlobAlreadyExists"}] * 2
     assert len(client(device, names[1]).download_blob().readall()) == len(CONTENT)

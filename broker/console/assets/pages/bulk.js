@@ -14,8 +14,18 @@ const REQUESTS_MAX = 4;
 const FAILURES_SHOWN = 10;
 
 const ACTIONS = {
-  disconnect: { verb: "Disconnect", done: "disconnected", words: "connection disconnect", text: "Devices can connect again at once." },
-  disable: { verb: "Disable", done: "disabled", words: "device disable", text: "A disabled device and its modules lose their connections, and the hub refuses them until it is enabled." },
+  disconnect: {
+    verb: "Disconnect",
+    done: "disconnected",
+    words: "connection disconnect",
+    text: "Devices can connect again at once.",
+  },
+  disable: {
+    verb: "Disable",
+    done: "disabled",
+    words: "device disable",
+    text: "A disabled device and its modules lose their connections, and the hub refuses them until it is enabled.",
+  },
   enable: { verb: "Enable", done: "enabled", words: "device enable", text: "An enabled device can connect again." },
 };
 
@@ -27,7 +37,9 @@ export function bulkButtons(target, onDone) {
   return [
     button("Update twins…", () => createJob("twin", job)),
     button("Call method…", () => createJob("method", job)),
-    Object.entries(ACTIONS).map(([name, { verb }]) => button(`${verb}…`, () => act(name, target, onDone), { style: name === "disable" ? "danger" : "" })),
+    Object.entries(ACTIONS).map(([name, { verb }]) =>
+      button(`${verb}…`, () => act(name, target, onDone), { style: name === "disable" ? "danger" : "" }),
+    ),
   ];
 }
 
@@ -41,11 +53,14 @@ export function act(name, target, onDone) {
     title: `${verb} ${subject}`,
     text: target.count > 1000 ? `${text} Keep this page open until all are done.` : text,
     effect: name === "disable" ? (signal) => describeAllChildren(condition ?? oneOf(ids), signal) : undefined,
-    fields: name === "disable" ? [{ name: "reason", label: "Reason", hint: "Optional. It is shown with each device." }] : [],
+    fields:
+      name === "disable" ? [{ name: "reason", label: "Reason", hint: "Optional. It is shown with each device." }] : [],
     submit: `${verb} ${count(target.count, "device")}`,
     isDangerous: name !== "enable",
-    command: ({ reason }) => (ids && (ids.length === 1 || name !== "disconnect") ? command(words, ids, { reason })
-      : `${command("query", [ids ? `SELECT deviceId FROM devices WHERE ${oneOf(ids)}` : query])} | xargs -d '\\n' -n 1 ${command(words, [], { reason })} --`),
+    command: ({ reason }) =>
+      ids && (ids.length === 1 || name !== "disconnect")
+        ? command(words, ids, { reason })
+        : `${command("query", [ids ? `SELECT deviceId FROM devices WHERE ${oneOf(ids)}` : query])} | xargs -d '\\n' -n 1 ${command(words, [], { reason })} --`,
     run: async ({ reason }, { signal, report }) => {
       const failures = [];
       let finished = 0;
@@ -64,14 +79,19 @@ export function act(name, target, onDone) {
       };
       let next = null;
       do {
-        const page = ids ? { rows: ids.map((deviceId) => ({ deviceId })), next: null } : await runQuery(query, { next, signal });
+        const page = ids
+          ? { rows: ids.map((deviceId) => ({ deviceId })), next: null }
+          : await runQuery(query, { next, signal });
         const queue = page.rows.map(({ deviceId }) => deviceId);
         await Promise.all(Array.from({ length: REQUESTS_MAX }, () => work(queue))).finally(onDone);
         next = page.next;
       } while (next);
       const summary = `${count(finished - failures.length, "device")} ${done}.`;
       if (!failures.length) return summary;
-      return [h("p", `${summary} ${number(failures.length)} failed:`), failures.slice(0, FAILURES_SHOWN).map((it) => h("p", state("bad", visible(it))))];
+      return [
+        h("p", `${summary} ${number(failures.length)} failed:`),
+        failures.slice(0, FAILURES_SHOWN).map((it) => h("p", state("bad", visible(it)))),
+      ];
     },
   });
 }

@@ -17,7 +17,8 @@ export function cluster(visit) {
   return {
     title: "Cluster",
     command: () => (isDown() && down ? down.command() : "ironhub cluster status"),
-    view: () => (isDown() ? (down ??= outage(visit, () => app.status.error)).view() : whenLoaded(app.status, statusView)),
+    view: () =>
+      isDown() ? (down ??= outage(visit, () => app.status.error)).view() : whenLoaded(app.status, statusView),
   };
 }
 
@@ -25,30 +26,66 @@ export function cluster(visit) {
 function statusView(status) {
   const { cluster, events } = status;
   const hasOthers = cluster.nodes.length > 1;
-  const [title, text] = app.status.isOld ? ["The state of the nodes is not current.", "Do not stop a node until it is."] : describe(cluster);
-  const rows = cluster.nodes.map((node) => ({ key: node.id, cells: [h("strong", `Node ${node.id}`), effect(node, cluster), hasOthers && drainButton(node)] }));
-  const history = events.slice(0, 8).map((event) => h("li", h("time", clock(event.time)), h("div", describeEvent(event))));
+  const [title, text] = app.status.isOld
+    ? ["The state of the nodes is not current.", "Do not stop a node until it is."]
+    : describe(cluster);
+  const rows = cluster.nodes.map((node) => ({
+    key: node.id,
+    cells: [h("strong", `Node ${node.id}`), effect(node, cluster), hasOthers && drainButton(node)],
+  }));
+  const history = events
+    .slice(0, 8)
+    .map((event) => h("li", h("time", clock(event.time)), h("div", describeEvent(event))));
   return [
-    head(title, text, hasOthers && button("Compare replicas…", () => compare(cluster), { role: "owner", command: "ironhub cluster verify" })),
+    head(
+      title,
+      text,
+      hasOthers &&
+        button("Compare replicas…", () => compare(cluster), { role: "owner", command: "ironhub cluster verify" }),
+    ),
     problemsView(status),
     nodesView(cluster, events),
-    h("div.split",
+    h(
+      "div.split",
       section("If a node stops now", null, table("Effects", ["Node", "Effect", "~Action"], rows)),
-      section("Events", null, history.length ? h("ul.changes", history) : h("p.empty", "No node has changed its state since the start."))),
+      section(
+        "Events",
+        null,
+        history.length ? h("ul.changes", history) : h("p.empty", "No node has changed its state since the start."),
+      ),
+    ),
   ];
 }
 
 /** @param {any} cluster */
 function describe({ nodes, partitions }) {
-  if (nodes.length === 1) return ["This hub has one node, and stops with it.", "Nothing that it has acknowledged is lost by a stop. Three nodes survive the loss of one."];
+  if (nodes.length === 1)
+    return [
+      "This hub has one node, and stops with it.",
+      "Nothing that it has acknowledged is lost by a stop. Three nodes survive the loss of one.",
+    ];
   const leaderless = partitions.filter(({ leader }) => leader === null).length;
-  if (leaderless) return [`Do not stop a node. ${count(leaderless, "partition")} without a leader.`, "Their devices wait. An election takes a few seconds."];
+  if (leaderless)
+    return [
+      `Do not stop a node. ${count(leaderless, "partition")} without a leader.`,
+      "Their devices wait. An election takes a few seconds.",
+    ];
   const running = nodes.filter(({ state }) => state !== "down");
   const free = running.filter(({ obstacle }) => !obstacle).map(({ id }) => id);
-  if (free.length === nodes.length) return ["You may stop any one node now.", "The hub survives the loss of any one node. Drain it first, and no device on another node notices it."];
+  if (free.length === nodes.length)
+    return [
+      "You may stop any one node now.",
+      "The hub survives the loss of any one node. Drain it first, and no device on another node notices it.",
+    ];
   const drained = findDrained(nodes);
-  if (drained && free.includes(drained.id)) return [`You may stop only node ${drained.id} now.`, `Node ${drained.id} is drained. Undrain or restart it before you stop another node.`];
-  const reasons = nodes.filter(({ state }) => state !== "up").map(({ id, state }) => `${describeEvent({ node: id, state })}.`);
+  if (drained && free.includes(drained.id))
+    return [
+      `You may stop only node ${drained.id} now.`,
+      `Node ${drained.id} is drained. Undrain or restart it before you stop another node.`,
+    ];
+  const reasons = nodes
+    .filter(({ state }) => state !== "up")
+    .map(({ id, state }) => `${describeEvent({ node: id, state })}.`);
   const text = `${reasons.join(" ") || "A node is catching up."} Until this has ended, the hub does not survive the loss of another node.`;
   return [free.length ? `You may stop only node ${free.join(" or ")} now.` : "Do not stop another node now.", text];
 }
@@ -78,7 +115,13 @@ function drainButton({ id, state, draining, obstacle }) {
     app.status.refresh();
   };
   const reason = !draining && obstacle ? capital(`${obstacle}.`) : null;
-  const options = { role: "owner", style: "small", reason, name: `${capital(action)} node ${id}`, command: command(`node ${action}`, [id]) };
+  const options = {
+    role: "owner",
+    style: "small",
+    reason,
+    name: `${capital(action)} node ${id}`,
+    command: command(`node ${action}`, [id]),
+  };
   return state !== "down" && button(capital(action), run, options);
 }
 

@@ -9,7 +9,11 @@ import { literal } from "../parts/search.js";
 import { address, app, go } from "../parts/state.js";
 import { content, createPatch } from "../parts/twin.js";
 
-const TYPES = { sas: "Keys that the hub generates", selfSigned: "A certificate, by its thumbprint", certificateAuthority: "A certificate from a known authority" };
+const TYPES = {
+  sas: "Keys that the hub generates",
+  selfSigned: "A certificate, by its thumbprint",
+  certificateAuthority: "A certificate from a known authority",
+};
 
 /** @param {string} id @param {string} [module] */
 export function twinPath(id, module) {
@@ -20,24 +24,34 @@ export function twinPath(id, module) {
 function connectionString({ deviceId, moduleId, authentication }) {
   // The SDKs for C, Java and .NET refuse a host name without a dot.
   const host = app.access.hostname.toLowerCase() === "localhost" ? "127.0.0.1" : app.access.hostname;
-  const secret = authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey.primaryKey}` : "x509=true";
+  const secret =
+    authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey.primaryKey}` : "x509=true";
   return `HostName=${host};DeviceId=${deviceId};${moduleId ? `ModuleId=${moduleId};` : ""}${secret}`;
 }
 
 /** @param {any} identity */
 function credentialsView(identity) {
-  return [h("p", "Give this connection string to the program of the device. Everybody who has it can act as the device."),
-    snippet(connectionString(identity), "the connection string")];
+  return [
+    h("p", "Give this connection string to the program of the device. Everybody who has it can act as the device."),
+    snippet(connectionString(identity), "the connection string"),
+  ];
 }
 
 /** Keys reach the browser only on this request. @param {string} id @param {string} [module] */
 export async function showConnectionString(id, module) {
   const options = { query: { keys: true } };
-  const identity = module ? (await call("GET", path`/devices/${id}/modules`, options)).find(({ moduleId }) => moduleId === module)
+  const identity = module
+    ? (await call("GET", path`/devices/${id}/modules`, options)).find(({ moduleId }) => moduleId === module)
     : await call("GET", path`/devices/${id}`, options);
   const title = `Connection string of ${module ?? id}`;
-  openDialog(title, ({ close }) => h("div.form", h("h2", title), credentialsView(identity),
-    h("footer", h("button.primary", { type: "button", onclick: close }, "Close"))));
+  openDialog(title, ({ close }) =>
+    h(
+      "div.form",
+      h("h2", title),
+      credentialsView(identity),
+      h("footer", h("button.primary", { type: "button", onclick: close }, "Close")),
+    ),
+  );
 }
 
 export function createDevice() {
@@ -46,15 +60,26 @@ export function createDevice() {
     fields: [
       { name: "id", label: "Device id", required: true },
       { name: "type", label: "It logs in with", type: "select", options: TYPES },
-      { name: "thumbprint", label: "Thumbprint", required: true, hint: "SHA-256 or SHA-1, in hexadecimal", when: ({ type }) => type === "selfSigned" },
+      {
+        name: "thumbprint",
+        label: "Thumbprint",
+        required: true,
+        hint: "SHA-256 or SHA-1, in hexadecimal",
+        when: ({ type }) => type === "selfSigned",
+      },
       { name: "edge", label: "It runs IoT Edge", type: "checkbox" },
     ],
     submit: "Create",
-    command: ({ id, type, thumbprint, edge }) => command("device create", [id || "ID"],
-      { auth: type === "certificateAuthority" && "ca", "primary-thumbprint": type === "selfSigned" && thumbprint, edge }),
+    command: ({ id, type, thumbprint, edge }) =>
+      command("device create", [id || "ID"], {
+        auth: type === "certificateAuthority" && "ca",
+        "primary-thumbprint": type === "selfSigned" && thumbprint,
+        edge,
+      }),
     run: async ({ id: typed, type, thumbprint, edge }) => {
       const id = typed.trim();
-      const x509Thumbprint = type === "selfSigned" ? { primaryThumbprint: thumbprint.replace(/[\s:]/g, "") } : undefined;
+      const x509Thumbprint =
+        type === "selfSigned" ? { primaryThumbprint: thumbprint.replace(/[\s:]/g, "") } : undefined;
       const body = { deviceId: id, authentication: { type, x509Thumbprint }, capabilities: { iotEdge: edge } };
       const created = await call("PUT", path`/devices/${id}`, { body, query: { keys: true } });
       return [credentialsView(created), h("p", h("a.link", { href: address("device", { id }) }, `Open ${id}`))];
@@ -71,7 +96,10 @@ export async function describeChildren(id, signal) {
 export async function describeAllChildren(condition, signal) {
   const GATEWAYS_MAX = 20;
   const findGateways = (/** @type {string} */ where) =>
-    runQuery(`SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true${where === "*" ? "" : ` AND (${where})`}`, { size: GATEWAYS_MAX, signal });
+    runQuery(
+      `SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true${where === "*" ? "" : ` AND (${where})`}`,
+      { size: GATEWAYS_MAX, signal },
+    );
   let level = await findGateways(condition);
   const pronoun = level.rows.length === 1 ? "it" : "them";
   const counted = new Set();
@@ -86,7 +114,9 @@ export async function describeAllChildren(condition, signal) {
     children += await countRows(behind, signal);
     level = await findGateways(behind);
   }
-  return children || isPartial ? `This also cuts off ${isPartial ? "at least " : ""}${count(children, "device")} behind ${pronoun}.` : "";
+  return children || isPartial
+    ? `This also cuts off ${isPartial ? "at least " : ""}${count(children, "device")} behind ${pronoun}.`
+    : "";
 }
 
 /** Replaces both keys, as after a theft. @param {string} id */
@@ -102,7 +132,10 @@ export function renewKeys(id) {
     run: async () => {
       const url = path`/devices/${id}`;
       const device = await call("GET", url);
-      const body = { ...device, authentication: { type: "sas", symmetricKey: { primaryKey: createKey(), secondaryKey: createKey() } } };
+      const body = {
+        ...device,
+        authentication: { type: "sas", symmetricKey: { primaryKey: createKey(), secondaryKey: createKey() } },
+      };
       return credentialsView(await call("PUT", url, { body, query: { keys: true }, headers: ifMatch(device.etag) }));
     },
   });
@@ -111,10 +144,15 @@ export function renewKeys(id) {
 /** @param {string} id */
 export function deleteDevice(id) {
   confirmDeletion({
-    kind: "device", name: id, byName: true, command: command("device delete", [id]),
+    kind: "device",
+    name: id,
+    byName: true,
+    command: command("device delete", [id]),
     text: "To lock it out for some time, disable it instead.",
     effect: async (signal) => {
-      const [modules, { messages }] = await Promise.all([path`/devices/${id}/modules`, path`/devices/${id}/commands`].map((url) => call("GET", url, { signal })));
+      const [modules, { messages }] = await Promise.all(
+        [path`/devices/${id}/modules`, path`/devices/${id}/commands`].map((url) => call("GET", url, { signal })),
+      );
       return `This deletes its keys, its twin, ${count(modules.length, "module")} and ${count(messages.length, "queued message")} for good. ${await describeChildren(id, signal)}`;
     },
     run: () => call("DELETE", path`/devices/${id}`, { headers: ifMatch("*") }).then(() => go(address("devices"))),
@@ -139,8 +177,15 @@ export function createModule(id, onDone) {
 /** @param {string} id @param {string} module */
 export function deleteModule(id, module) {
   confirmDeletion({
-    kind: "module", name: module, byName: true, command: command("module delete", [id, module]), text: "Its keys and its twin are deleted for good.",
-    run: () => call("DELETE", path`/devices/${id}/modules/${module}`, { headers: ifMatch("*") }).then(() => go(address("device", { id }))),
+    kind: "module",
+    name: module,
+    byName: true,
+    command: command("module delete", [id, module]),
+    text: "Its keys and its twin are deleted for good.",
+    run: () =>
+      call("DELETE", path`/devices/${id}/modules/${module}`, { headers: ifMatch("*") }).then(() =>
+        go(address("device", { id })),
+      ),
   });
 }
 
@@ -162,8 +207,20 @@ export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
   openForm({
     title: `Edit the twin of ${moduleId ?? deviceId}`,
     fields: [
-      { name: "desired", label: "Desired properties", type: "lines", value: JSON.stringify(before.desired, null, 2), hint: "JSON. The device receives the changes." },
-      { name: "tags", label: "Tags", type: "lines", value: JSON.stringify(before.tags, null, 2), hint: "JSON. For searches and routes; the device does not see them." },
+      {
+        name: "desired",
+        label: "Desired properties",
+        type: "lines",
+        value: JSON.stringify(before.desired, null, 2),
+        hint: "JSON. The device receives the changes.",
+      },
+      {
+        name: "tags",
+        label: "Tags",
+        type: "lines",
+        value: JSON.stringify(before.tags, null, 2),
+        hint: "JSON. For searches and routes; the device does not see them.",
+      },
     ],
     submit: "Save",
     command: (values) => command("twin update", [deviceId], { module: moduleId, ...describe(values) }),
@@ -188,14 +245,21 @@ export function sendMessage(id, onDone) {
       { name: "properties", label: "Properties", type: "lines", hint: "Optional. One name=value in each line." },
     ],
     submit: "Send",
-    command: ({ body, messageId, properties }) => command("c2d send", [id, body], { "message-id": messageId, property: readLines(properties) }),
+    command: ({ body, messageId, properties }) =>
+      command("c2d send", [id, body], { "message-id": messageId, property: readLines(properties) }),
     run: async ({ body, messageId, properties }) => {
       const pairs = Object.entries(readProperties(properties));
       // Browsers send the names of headers in lower case.
       const wrong = pairs.find(([name, value]) => !/^[a-z0-9!#$%&'*+.^_`|~-]+$/.test(name) || !/^[ -~]*$/.test(value));
-      if (wrong) throw new Error(`A browser can send only names in lower case and values in ASCII. For \`${wrong[0]}\`, use the command below.`);
+      if (wrong)
+        throw new Error(
+          `A browser can send only names in lower case and values in ASCII. For \`${wrong[0]}\`, use the command below.`,
+        );
       const headers = Object.fromEntries(pairs.map(([name, value]) => [`iothub-app-${name}`, value]));
-      await call("POST", path`/devices/${id}/messages/deviceBound`, { body, headers: { ...headers, "iothub-messageid": messageId, "content-type": "" } });
+      await call("POST", path`/devices/${id}/messages/deviceBound`, {
+        body,
+        headers: { ...headers, "iothub-messageid": messageId, "content-type": "" },
+      });
       onDone();
       return "The hub has accepted the message. The activity shows when the device has received it.";
     },
@@ -206,10 +270,14 @@ export function sendMessage(id, onDone) {
 export function purgeQueue(id, onDone) {
   openForm({
     title: `Delete all queued messages of ${id}`,
-    effect: async (signal) => `The device will not receive ${count((await call("GET", path`/devices/${id}/commands`, { signal })).messages.length, "message")}.`,
+    effect: async (signal) =>
+      `The device will not receive ${count((await call("GET", path`/devices/${id}/commands`, { signal })).messages.length, "message")}.`,
     submit: "Delete",
     isDangerous: true,
     command: () => command("c2d purge", [id]),
-    run: () => call("DELETE", path`/devices/${id}/commands`).then(onDone).then(() => "The queue is empty."),
+    run: () =>
+      call("DELETE", path`/devices/${id}/commands`)
+        .then(onDone)
+        .then(() => "The queue is empty."),
   });
 }

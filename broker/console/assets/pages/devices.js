@@ -22,7 +22,10 @@ const GROUPS_MAX = 6;
 export function devices(visit) {
   const initial = visit.params.q ?? "";
   const selected = new Set();
-  let text = initial, isAllSelected = false, timer, isStarted = false;
+  let text = initial,
+    isAllSelected = false,
+    timer,
+    isStarted = false;
   /** @type {Results} */
   let results;
   const indexedTags = () => app.status.data?.indexedTags ?? [];
@@ -60,60 +63,128 @@ export function devices(visit) {
 
   const searchView = () => {
     const isPending = text.trim() !== results.text && !isCheap();
-    const cost = total() > SMALL_HUB ? `reads all ${number(total())} devices, about ${Math.ceil(total() / SCAN_RATE)} s` : "";
+    const cost =
+      total() > SMALL_HUB ? `reads all ${number(total())} devices, about ${Math.ceil(total() / SCAN_RATE)} s` : "";
     const found = results.count ?? (results.text === "" ? total() : null);
     const onsubmit = (/** @type {Event} */ event) => (event.preventDefault(), search());
     const placeholder = hasRole("operator") ? "An id, site:lyon, firmware<4.3, is:offline" : "The start of an id";
-    return h("form.search", { role: "search", onsubmit },
-      h("div.box",
-        h("input", { id: "search", type: "search", "aria-label": "Search devices", value: initial, placeholder, autocomplete: "off", spellcheck: "false", oninput }),
-        h("span.quiet", { role: "status" }, found != null && !isPending && [h("strong", number(found)), total() != null && ` of ${number(total())}`])),
-      h("div.query",
+    return h(
+      "form.search",
+      { role: "search", onsubmit },
+      h(
+        "div.box",
+        h("input", {
+          id: "search",
+          type: "search",
+          "aria-label": "Search devices",
+          value: initial,
+          placeholder,
+          autocomplete: "off",
+          spellcheck: "false",
+          oninput,
+        }),
+        h(
+          "span.quiet",
+          { role: "status" },
+          found != null && !isPending && [h("strong", number(found)), total() != null && ` of ${number(total())}`],
+        ),
+      ),
+      h(
+        "div.query",
         h("code", isPending ? "Press Enter to search" : results.query),
-        h("span", isPending ? cost : results.describeWork(cost))));
+        h("span", isPending ? cost : results.describeWork(cost)),
+      ),
+    );
   };
   const rowsView = () => {
     const ids = results.rows.map(({ deviceId }) => deviceId);
     const isSelected = (/** @type {string} */ id) => isAllSelected || selected.has(id);
-    const checkbox = (/** @type {string[]} */ some, /** @type {string} */ name) => h("input", { type: "checkbox", "aria-label": name,
-      checked: some.every(isSelected), onchange: (event) => select(some, event.target.checked) });
+    const checkbox = (/** @type {string[]} */ some, /** @type {string} */ name) =>
+      h("input", {
+        type: "checkbox",
+        "aria-label": name,
+        checked: some.every(isSelected),
+        onchange: (event) => select(some, event.target.checked),
+      });
     const mayAct = hasRole("operator");
-    const columns = [mayAct && checkbox(ids, "Select this page"), "Device", "Connection", ...results.names, ">Last activity", mayAct && "Twin", mayAct && "Tags"];
+    const columns = [
+      mayAct && checkbox(ids, "Select this page"),
+      "Device",
+      "Connection",
+      ...results.names,
+      ">Last activity",
+      mayAct && "Twin",
+      mayAct && "Tags",
+    ];
     const rows = results.rows.map((twin) => ({
       key: twin.deviceId,
       class: isSelected(twin.deviceId) ? "on" : null,
-      cells: [mayAct && checkbox([twin.deviceId], `Select ${twin.deviceId}`), deviceLink(twin.deviceId, true), connectionState(twin),
-        ...results.names.map((name) => [findValue(twin, name, indexedTags())]), ago(twin.lastActivityTime),
-        ...(mayAct ? [twinState(twin), tagsView(twin)] : [])].slice(mayAct ? 0 : 1),
+      cells: [
+        mayAct && checkbox([twin.deviceId], `Select ${twin.deviceId}`),
+        deviceLink(twin.deviceId, true),
+        connectionState(twin),
+        ...results.names.map((name) => [findValue(twin, name, indexedTags())]),
+        ago(twin.lastActivityTime),
+        ...(mayAct ? [twinState(twin), tagsView(twin)] : []),
+      ].slice(mayAct ? 0 : 1),
     }));
     return h("div.list", table("Devices", columns.filter(Boolean), rows));
   };
   const emptyView = () => {
-    if (results.text === "") return h("p.empty", "This hub has no devices yet. Create one, or run ", h("code", "ironhub device simulate dev1 --create"), ".");
-    const other = (/** @type {string} */ q, /** @type {string} */ label) => [" ", h("a.link", { href: address("devices", { q }) }, label)];
-    return h("p.empty", "No device matches.",
+    if (results.text === "")
+      return h(
+        "p.empty",
+        "This hub has no devices yet. Create one, or run ",
+        h("code", "ironhub device simulate dev1 --create"),
+        ".",
+      );
+    const other = (/** @type {string} */ q, /** @type {string} */ label) => [
+      " ",
+      h("a.link", { href: address("devices", { q }) }, label),
+    ];
+    return h(
+      "p.empty",
+      "No device matches.",
       results.isList && hasRole("operator") && other(`*${results.text}`, `Search for ids that contain ${results.text}`),
-      !results.isList && /^[^*\s]+:/.test(results.text) && isDeviceId(results.text) && other(`id:${results.text}`, "Search for it as an id"));
+      !results.isList &&
+        /^[^*\s]+:/.test(results.text) &&
+        isDeviceId(results.text) &&
+        other(`id:${results.text}`, "Search for it as an id"),
+    );
   };
-  const pagerView = () => h("div.pager",
-    h("span", `Page ${results.starts.length}, as of ${clock(results.time, 6)}`),
-    h("div.actions",
-      button("Search again", search, { style: "small" }),
-      results.starts.length > 1 && button("Previous", () => results.turn(-1), { style: "small" }),
-      results.next && button("Next", () => results.turn(1), { style: "small" })));
+  const pagerView = () =>
+    h(
+      "div.pager",
+      h("span", `Page ${results.starts.length}, as of ${clock(results.time, 6)}`),
+      h(
+        "div.actions",
+        button("Search again", search, { style: "small" }),
+        results.starts.length > 1 && button("Previous", () => results.turn(-1), { style: "small" }),
+        results.next && button("Next", () => results.turn(1), { style: "small" }),
+      ),
+    );
   const bulkView = () => {
     const all = results.count ?? (results.text === "" ? total() : null);
     const selectAll = () => {
       isAllSelected = true;
       results.countAll();
     };
-    const target = isAllSelected ? { condition: results.condition || "*", count: all } : { ids: [...selected], count: selected.size };
+    const target = isAllSelected
+      ? { condition: results.condition || "*", count: all }
+      : { ids: [...selected], count: selected.size };
     const onDone = () => results.live?.refresh();
-    return h("div.bulk", { role: "group", "aria-label": "Selected devices" },
+    return h(
+      "div.bulk",
+      { role: "group", "aria-label": "Selected devices" },
       h("strong", target.count == null ? "Counting…" : `${number(target.count)} selected`),
-      !isAllSelected && all !== selected.size && button(`Select all ${all == null ? "results" : number(all)}`, selectAll, { style: "plain" }),
+      !isAllSelected &&
+        all !== selected.size &&
+        button(`Select all ${all == null ? "results" : number(all)}`, selectAll, { style: "plain" }),
       target.count != null && bulkButtons(target, onDone),
-      button("Clear", () => select([...selected, ...results.rows.map(({ deviceId }) => deviceId)], false), { style: "plain" }));
+      button("Clear", () => select([...selected, ...results.rows.map(({ deviceId }) => deviceId)], false), {
+        style: "plain",
+      }),
+    );
   };
   const view = () => {
     // A search needs the indexes, which the status names. The plain list does not wait for them.
@@ -122,23 +193,40 @@ export function devices(visit) {
       search();
     }
     return [
-      head("Devices", null, button("Create device…", createDevice, { role: "owner", style: "primary", command: "ironhub device create ID" })),
-      !results ? waiting("Loading…") : [
-        searchView(),
-        hasRole("operator") && h("div.tools", helpView(), groupsView(visit, results)),
-        results.error && failure(results.error),
-        results.isLoading && waiting(results.rows.length ? "Searching for more…" : "Searching…"),
-        results.rows.length > 0 ? [rowsView(), pagerView()] : !results.isLoading && !results.error && [emptyView(), results.starts.length > 1 && pagerView()],
-        (isAllSelected || selected.size > 0) && bulkView(),
-      ],
+      head(
+        "Devices",
+        null,
+        button("Create device…", createDevice, {
+          role: "owner",
+          style: "primary",
+          command: "ironhub device create ID",
+        }),
+      ),
+      !results
+        ? waiting("Loading…")
+        : [
+            searchView(),
+            hasRole("operator") && h("div.tools", helpView(), groupsView(visit, results)),
+            results.error && failure(results.error),
+            results.isLoading && waiting(results.rows.length ? "Searching for more…" : "Searching…"),
+            results.rows.length > 0
+              ? [rowsView(), pagerView()]
+              : !results.isLoading && !results.error && [emptyView(), results.starts.length > 1 && pagerView()],
+            (isAllSelected || selected.size > 0) && bulkView(),
+          ],
     ];
   };
-  const toggle = () => /** @type {HTMLElement} */ (document.activeElement.closest("tr")?.querySelector("input"))?.click();
+  const toggle = () =>
+    /** @type {HTMLElement} */ (document.activeElement.closest("tr")?.querySelector("input"))?.click();
   return {
     title: "Devices",
     command: () => (results?.condition ? command("query", [results.query]) : "ironhub device list"),
-    keys: [["s", "search", () => document.getElementById("search").focus()], ["j k", "move"], ["x", "select", toggle],
-      ["n", "new device", () => hasRole("owner") && createDevice()]],
+    keys: [
+      ["s", "search", () => document.getElementById("search").focus()],
+      ["j k", "move"],
+      ["x", "select", toggle],
+      ["n", "new device", () => hasRole("owner") && createDevice()],
+    ],
     view,
   };
 }
@@ -159,8 +247,12 @@ class Results {
   condition = "";
   query = "";
   time = now();
-  /** @type {any} */ error; /** @type {any} */ next; /** @type {any} */ search; /** @type {any} */ groups;
-  /** @type {number} */ count; /** @type {number} */ milliseconds;
+  /** @type {any} */ error;
+  /** @type {any} */ next;
+  /** @type {any} */ search;
+  /** @type {any} */ groups;
+  /** @type {number} */ count;
+  /** @type {number} */ milliseconds;
   /** @type {import("../parts/state.js").Resource} */ live;
 
   /** @param {import("../parts/state.js").Visit} visit @param {string} text @param {string[]} indexedTags */
@@ -192,7 +284,9 @@ class Results {
     this.isList = this.search.prefix !== null;
     this.names = this.search.names;
     this.condition = await this.search.build(async (path) => {
-      const { rows } = await this.#query(`SELECT ${path} AS v, COUNT() AS n FROM devices WHERE IS_STRING(${path}) GROUP BY ${path}`);
+      const { rows } = await this.#query(
+        `SELECT ${path} AS v, COUNT() AS n FROM devices WHERE IS_STRING(${path}) GROUP BY ${path}`,
+      );
       return rows.map(({ v }) => v);
     });
     this.query = `SELECT * FROM devices${this.#where()}`;
@@ -227,7 +321,8 @@ class Results {
     [this.isLoading, this.error, this.time] = [true, null, now()];
     if (this.isList) {
       const { prefix } = this.search;
-      const list = (/** @type {AbortSignal} */ signal) => call("GET", "/devices", { query: { prefix, after: start, top: PAGE_ROWS + 1 }, signal });
+      const list = (/** @type {AbortSignal} */ signal) =>
+        call("GET", "/devices", { query: { prefix, after: start, top: PAGE_ROWS + 1 }, signal });
       // A list is cheap, so it also shows new devices.
       const load = async (/** @type {AbortSignal} */ signal) => {
         const found = prefix === "" || isDeviceId(prefix) ? await list(signal) : [];
@@ -262,7 +357,11 @@ class Results {
   async #readTwins(rows, signal) {
     const twins = new Map();
     for (let next = null; rows.length > 0; ) {
-      const page = await this.#query(`SELECT * FROM devices WHERE ${oneOf(rows.map(({ deviceId }) => deviceId))}`, { next, signal, seconds: 15 });
+      const page = await this.#query(`SELECT * FROM devices WHERE ${oneOf(rows.map(({ deviceId }) => deviceId))}`, {
+        next,
+        signal,
+        seconds: 15,
+      });
       page.rows.forEach((twin) => twins.set(twin.deviceId, twin));
       if (!(next = page.next)) break;
     }
@@ -270,7 +369,10 @@ class Results {
   }
 
   countAll() {
-    return this.#attempt(async () => (this.count ??= (await this.#query(`SELECT COUNT() AS n FROM devices${this.#where()}`)).rows[0]?.n ?? 0));
+    return this.#attempt(
+      async () =>
+        (this.count ??= (await this.#query(`SELECT COUNT() AS n FROM devices${this.#where()}`)).rows[0]?.n ?? 0),
+    );
   }
 
   /** Counts the results for each value of a tag or property. @param {string} name */
@@ -280,7 +382,9 @@ class Results {
       if (!groups) return;
       const found = [];
       for (const path of findPaths(name, this.indexedTags)) {
-        const { rows } = await this.#query(`SELECT ${path} AS v, COUNT() AS n FROM devices${this.#where()} GROUP BY ${path}`);
+        const { rows } = await this.#query(
+          `SELECT ${path} AS v, COUNT() AS n FROM devices${this.#where()} GROUP BY ${path}`,
+        );
         found.push(...rows.filter(({ v }) => v != null && typeof v !== "object"));
       }
       groups.rows = found.sort((a, b) => b.n - a.n);
@@ -295,8 +399,15 @@ class Results {
 }
 
 function helpView() {
-  return h("details.help", h("summary", "How to search"), facts("pairs", EXAMPLES.map(([example, meaning]) => [h("code", example), meaning])),
-    h("p.quiet", "All words must match. Put quotes around values with spaces."));
+  return h(
+    "details.help",
+    h("summary", "How to search"),
+    facts(
+      "pairs",
+      EXAMPLES.map(([example, meaning]) => [h("code", example), meaning]),
+    ),
+    h("p.quiet", "All words must match. Put quotes around values with spaces."),
+  );
 }
 
 /** @param {import("../parts/state.js").Visit} visit @param {Results} results */
@@ -308,25 +419,58 @@ function groupsView(visit, results) {
   };
   const { name, rows } = results.groups ?? {};
   const bar = ({ v, n }) => {
-    const q = readQuery(results.text) !== null ? results.text : `${results.text} ${name}:${/\s/.test(v) ? `"${v}"` : v}`.trim();
-    return h("a", { href: address("devices", { q }), style: { "--share": n } }, h("strong", visible(String(v))), number(n));
+    const q =
+      readQuery(results.text) !== null ? results.text : `${results.text} ${name}:${/\s/.test(v) ? `"${v}"` : v}`.trim();
+    return h(
+      "a",
+      { href: address("devices", { q }), style: { "--share": n } },
+      h("strong", visible(String(v))),
+      number(n),
+    );
   };
-  const bars = !rows ? waiting("Counting…") : !rows.length ? h("span.quiet", `No result has ${name}.`)
-    : h("div.bars", rows.slice(0, GROUPS_MAX).map(bar), rows.length > GROUPS_MAX && h("span.quiet", `and ${count(rows.length - GROUPS_MAX, "other")}`));
-  return h("form.breakdown", { onsubmit },
-    h("label", "Count by ", h("input", { value: visit.params.by, placeholder: "firmware", size: 10, pattern: "[\\w$.\\-]*", autocomplete: "off" })), name && bars);
+  const bars = !rows
+    ? waiting("Counting…")
+    : !rows.length
+      ? h("span.quiet", `No result has ${name}.`)
+      : h(
+          "div.bars",
+          rows.slice(0, GROUPS_MAX).map(bar),
+          rows.length > GROUPS_MAX && h("span.quiet", `and ${count(rows.length - GROUPS_MAX, "other")}`),
+        );
+  return h(
+    "form.breakdown",
+    { onsubmit },
+    h(
+      "label",
+      "Count by ",
+      h("input", {
+        value: visit.params.by,
+        placeholder: "firmware",
+        size: 10,
+        pattern: "[\\w$.\\-]*",
+        autocomplete: "off",
+      }),
+    ),
+    name && bars,
+  );
 }
 
 /** @param {any} device a twin or an identity */
 export function connectionState({ status, statusReason, connectionState }) {
-  if (status === "disabled") return state("warn", "Disabled ", statusReason && h("span.quiet", `“${visible(statusReason)}”`));
+  if (status === "disabled")
+    return state("warn", "Disabled ", statusReason && h("span.quiet", `“${visible(statusReason)}”`));
   return connectionState === "Connected" ? state("good", "Connected") : state("off", "Offline");
 }
 
 /** @param {any} twin @param {string} name @param {string[]} indexedTags */
 function findValue(twin, name, indexedTags) {
-  const value = findPaths(name, indexedTags).map((path) => valueAt(twin, path)).find((it) => it !== undefined);
-  return h("span.cut", value === undefined ? "–" : typeof value === "string" ? visible(value) : colored(JSON.stringify(value)));
+  const value = findPaths(name, indexedTags)
+    .map((path) => valueAt(twin, path))
+    .find((it) => it !== undefined);
+  return h(
+    "span.cut",
+    value === undefined ? "–" : typeof value === "string" ? visible(value) : colored(JSON.stringify(value)),
+  );
 }
 
 /** @param {any} twin */
@@ -337,5 +481,13 @@ function twinState(twin) {
 
 /** @param {any} twin */
 function tagsView({ tags }) {
-  return h("span.cut.quiet", visible([...leaves(tags)].slice(0, 4).map(([name, value]) => `${name}: ${value.replace(/^"|"$/g, "")}`).join(", ")));
+  return h(
+    "span.cut.quiet",
+    visible(
+      [...leaves(tags)]
+        .slice(0, 4)
+        .map(([name, value]) => `${name}: ${value.replace(/^"|"$/g, "")}`)
+        .join(", "),
+    ),
+  );
 }

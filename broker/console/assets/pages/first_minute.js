@@ -39,7 +39,8 @@ async function sendTestMessage() {
 
 /** @param {import("../parts/state.js").Visit} visit */
 export function firstMinute(visit) {
-  let recipe = "Simulate", first;
+  let recipe = "Simulate",
+    first;
   const search = new AbortController();
   const load = async (/** @type {AbortSignal} */ signal) => {
     [first] = (await call("GET", "/messages", { query: { top: 1 }, signal })).messages;
@@ -53,31 +54,75 @@ export function firstMinute(visit) {
     recipe = name;
     redraw();
   };
-  const step = (/** @type {number} */ number, /** @type {boolean} */ isDone, /** @type {string} */ title, /** @type {any[]} */ ...content) =>
-    h("li", { class: isDone ? "done" : null }, h("b", { "aria-hidden": true }, isDone ? "✓" : number), h("div", h("h2", title), content));
+  const step = (
+    /** @type {number} */ number,
+    /** @type {boolean} */ isDone,
+    /** @type {string} */ title,
+    /** @type {any[]} */ ...content
+  ) =>
+    h(
+      "li",
+      { class: isDone ? "done" : null },
+      h("b", { "aria-hidden": true }, isDone ? "✓" : number),
+      h("div", h("h2", title), content),
+    );
   const messageView = () => [
     h("p", deviceLink(first.deviceId), " has sent:"),
     h("div.snippet", h("pre", messageBody(first))),
-    h("div.actions",
+    h(
+      "div.actions",
       h("a.button.primary", { href: address("device", { id: first.deviceId }) }, "Watch this device"),
-      h("a.button", { href: address("message", { device: first.deviceId, key: first.key }) }, "Where did the message go?")),
+      h(
+        "a.button",
+        { href: address("message", { device: first.deviceId, key: first.key }) },
+        "Where did the message go?",
+      ),
+    ),
   ];
   const view = (/** @type {any} */ problems) => {
     const hasArrived = Boolean(first) || app.status.data.hasMessages;
-    return h("div.first",
-      head(hasArrived ? "The first message has arrived." : "Your hub is ready.",
-        "It speaks the protocols of Azure IoT Hub. Connect a device with any Azure SDK, and its messages appear here."),
+    return h(
+      "div.first",
+      head(
+        hasArrived ? "The first message has arrived." : "Your hub is ready.",
+        "It speaks the protocols of Azure IoT Hub. Connect a device with any Azure SDK, and its messages appear here.",
+      ),
       problems,
-      h("ol",
-        step(1, true, `The hub runs as ${app.status.data.hostname}`, h("p.quiet", "Devices connect over MQTT, AMQP or HTTPS.")),
-        step(2, hasArrived, "Connect a device",
-          h("p.quiet", "Run this in the folder in which you started the hub. The repository has examples in seven languages."),
-          h("div.actions",
+      h(
+        "ol",
+        step(
+          1,
+          true,
+          `The hub runs as ${app.status.data.hostname}`,
+          h("p.quiet", "Devices connect over MQTT, AMQP or HTTPS."),
+        ),
+        step(
+          2,
+          hasArrived,
+          "Connect a device",
+          h(
+            "p.quiet",
+            "Run this in the folder in which you started the hub. The repository has examples in seven languages.",
+          ),
+          h(
+            "div.actions",
             segmented("Client", Object.fromEntries(Object.keys(RECIPES).map((name) => [name, name])), recipe, choose),
-            button("Or send a test message from here", sendTestMessage, { role: "owner", style: hasArrived ? "" : "primary" })),
-          snippet(prepare() + RECIPES[recipe], "these commands")),
-        step(3, hasArrived, "Watch its first message", h("div", { "aria-live": "polite" }, first ? messageView() : !hasArrived && waiting("Waiting for a message")))),
-      h("a.link", { href: address("", { figures: 1 }) }, "Show the overview"));
+            button("Or send a test message from here", sendTestMessage, {
+              role: "owner",
+              style: hasArrived ? "" : "primary",
+            }),
+          ),
+          snippet(prepare() + RECIPES[recipe], "these commands"),
+        ),
+        step(
+          3,
+          hasArrived,
+          "Watch its first message",
+          h("div", { "aria-live": "polite" }, first ? messageView() : !hasArrived && waiting("Waiting for a message")),
+        ),
+      ),
+      h("a.link", { href: address("", { figures: 1 }) }, "Show the overview"),
+    );
   };
   return { command: () => SIMULATE, view };
 }

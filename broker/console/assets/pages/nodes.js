@@ -32,20 +32,41 @@ export function nodesView({ nodes, partitions }, events = []) {
     const event = events.find((it) => it.node === node.id);
     const since = event?.state === node.state ? event.time : node.resources?.startTime;
     const kinds = partitions.map((partition) => classify(node, partition));
-    const counts = Object.entries(CELLS).map(([name, label]) => `${label}: ${kinds.filter((it) => it === name).length}`);
-    const cells = kinds.map((name, index) => h(`i.${name}`, { key: index, title: `Partition ${partitions[index].id}${index ? ` (event partition ${index - 1})` : ""}: ${CELLS[name]}` }));
+    const counts = Object.entries(CELLS).map(
+      ([name, label]) => `${label}: ${kinds.filter((it) => it === name).length}`,
+    );
+    const cells = kinds.map((name, index) =>
+      h(`i.${name}`, {
+        key: index,
+        title: `Partition ${partitions[index].id}${index ? ` (event partition ${index - 1})` : ""}: ${CELLS[name]}`,
+      }),
+    );
     const isCutOff = node.state !== "down" && node.unreachable?.length > 0;
     return {
       key: node.id,
       cells: [
-        [h("strong", `Node ${node.id}`), h("small", [node.address, node.zone, node.version].filter(Boolean).join(", "))],
-        [state(kind, text), h("small", isCutOff ? `cannot reach node ${node.unreachable.join(" and ")}` : since && `since ${clock(since)}`)],
+        [
+          h("strong", `Node ${node.id}`),
+          h("small", [node.address, node.zone, node.version].filter(Boolean).join(", ")),
+        ],
+        [
+          state(kind, text),
+          h(
+            "small",
+            isCutOff ? `cannot reach node ${node.unreachable.join(" and ")}` : since && `since ${clock(since)}`,
+          ),
+        ],
         ...(hasResources ? resourceCells(node) : []),
         h("div.cells", { role: "img", "aria-label": counts.join(", ") }, cells),
       ],
     };
   });
-  const columns = ["Node", "State", ...(hasResources ? [">Disk used", ">Memory", ">Synced write", ">Connections"] : []), `Partitions: 0 for the system, 1 to ${partitions.length - 1} for devices`];
+  const columns = [
+    "Node",
+    "State",
+    ...(hasResources ? [">Disk used", ">Memory", ">Synced write", ">Connections"] : []),
+    `Partitions: 0 for the system, 1 to ${partitions.length - 1} for devices`,
+  ];
   const legend = Object.entries(CELLS).map(([name, label]) => h("span", h(`i.${name}`), label));
   return h("div.nodes", table("Nodes", columns, rows), h("div.legend", { "aria-hidden": true }, legend));
 }

@@ -12,9 +12,27 @@ import { outage } from "./outage.js";
 
 const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
 /** The pages on which people can work on a problem. All others lead to the cluster. */
-const PLACES = { ProvisioningFailing: "provisioning", EndpointFailing: "routes", MessagesDropped: "routes", LoginsRefused: "", TelemetryRefused: "" };
-const VERBS = { put: "saved", patch: "changed", delete: "deleted", regenerate: "renewed", renew: "renewed", drain: "drained",
-  undrain: "undrained", transfer: "moved", begin: "began", create: "created", cancel: "canceled", reset: "reset" };
+const PLACES = {
+  ProvisioningFailing: "provisioning",
+  EndpointFailing: "routes",
+  MessagesDropped: "routes",
+  LoginsRefused: "",
+  TelemetryRefused: "",
+};
+const VERBS = {
+  put: "saved",
+  patch: "changed",
+  delete: "deleted",
+  regenerate: "renewed",
+  renew: "renewed",
+  drain: "drained",
+  undrain: "undrained",
+  transfer: "moved",
+  begin: "began",
+  create: "created",
+  cancel: "canceled",
+  reset: "reset",
+};
 /** A consumer group that is further behind counts as late. */
 const LATE_SECONDS = 60;
 
@@ -34,50 +52,77 @@ export function overview(visit) {
 
   const statusView = (/** @type {any} */ status) => {
     // It stays after the first message has arrived, so that the person sees it.
-    if (first || (!status.hasMessages && !visit.params.figures)) return (first ??= firstMinute(visit)).view(problemsView(status));
+    if (first || (!status.hasMessages && !visit.params.figures))
+      return (first ??= firstMinute(visit)).view(problemsView(status));
     const span = segmented("Time", { hour: "1 hour", day: "24 hours" }, visit.params.span ?? "hour", choose);
     const marks = status.events.map((event) => ({ time: event.time, text: describeEvent(event) }));
     return [
       head(describe(status), null, span),
       problemsView(status),
       whenLoaded(history, (data) => chart(data, listFigures(status, data), marks)),
-      h("div.split",
-        section("Where messages go", h("a.link", { href: address("routes") }, "Routes"), destinationsView(status.destinations)),
-        section("Changes", null, changesView(status.changes))),
+      h(
+        "div.split",
+        section(
+          "Where messages go",
+          h("a.link", { href: address("routes") }, "Routes"),
+          destinationsView(status.destinations),
+        ),
+        section("Changes", null, changesView(status.changes)),
+      ),
       section("Recent problems of clients", null, lossesView(status), whenLoaded(refusals, refusalsView)),
     ];
   };
   return {
     title: "Overview",
     command: () => (isDown() && down ? down.command() : (first?.command() ?? "ironhub status")),
-    view: () => (isDown() ? (down ??= outage(visit, () => app.status.error)).view() : whenLoaded(app.status, statusView)),
+    view: () =>
+      isDown() ? (down ??= outage(visit, () => app.status.error)).view() : whenLoaded(app.status, statusView),
   };
 }
 
 /** @param {any} status */
 function describe({ problems, figures }) {
   const traffic = figures.received > 0 ? "Messages are flowing." : "No messages are arriving now.";
-  if (problems.length === 0) return figures.received > 0 ? `${traffic} Everything works.` : `Everything works. ${traffic}`;
-  return problems.length === 1 ? [traffic, " ", sentence(problems[0].summary), "."] : `${traffic} There are ${word(problems.length)} problems.`;
+  if (problems.length === 0)
+    return figures.received > 0 ? `${traffic} Everything works.` : `Everything works. ${traffic}`;
+  return problems.length === 1
+    ? [traffic, " ", sentence(problems[0].summary), "."]
+    : `${traffic} There are ${word(problems.length)} problems.`;
 }
 
 /** @param {any} status */
 export function problemsView({ problems, cluster }) {
-  return problems.length > 0 && h("ul.problems", { "aria-label": "Problems" }, problems.map((problem) => {
-    const { name, subject, severity, summary, advice, since, nodes } = problem;
-    const isOfSome = nodes.length > 0 && nodes.length < cluster.nodes.filter((node) => node.state !== "down").length;
-    const place = PLACES[name] ?? "cluster";
-    const when = since && ` since ${clock(since)} (${duration(Math.round((now() - Date.parse(since)) / 1000))})`;
-    return h("li", { key: name + subject },
-      state(severity === "critical" ? "bad" : "warn", h("span.hidden", severity)),
-      h("div", h("p", h("strong", sentence(summary), isOfSome && ` on node ${nodes.join(" and ")}`), when), h("p", sentence(advice))),
-      place && !location.pathname.endsWith(place) && h("a.button", { href: address(place) }, `Show ${place}`));
-  }));
+  return (
+    problems.length > 0 &&
+    h(
+      "ul.problems",
+      { "aria-label": "Problems" },
+      problems.map((problem) => {
+        const { name, subject, severity, summary, advice, since, nodes } = problem;
+        const isOfSome =
+          nodes.length > 0 && nodes.length < cluster.nodes.filter((node) => node.state !== "down").length;
+        const place = PLACES[name] ?? "cluster";
+        const when = since && ` since ${clock(since)} (${duration(Math.round((now() - Date.parse(since)) / 1000))})`;
+        return h(
+          "li",
+          { key: name + subject },
+          state(severity === "critical" ? "bad" : "warn", h("span.hidden", severity)),
+          h(
+            "div",
+            h("p", h("strong", sentence(summary), isOfSome && ` on node ${nodes.join(" and ")}`), when),
+            h("p", sentence(advice)),
+          ),
+          place && !location.pathname.endsWith(place) && h("a.button", { href: address(place) }, `Show ${place}`),
+        );
+      }),
+    )
+  );
 }
 
 /** @param {any} status @param {any} history */
 function listFigures({ figures, devices }, history) {
-  const hasBacklog = figures.waiting > 0 || history.points.some(([, all]) => all[history.figures.indexOf("waiting")] > 0);
+  const hasBacklog =
+    figures.waiting > 0 || history.points.some(([, all]) => all[history.figures.indexOf("waiting")] > 0);
   const rows = [
     { name: "connected", label: "Connected devices", note: devices && `of ${number(devices.total)}` },
     { name: "received", label: "Messages from devices", note: "stored and acknowledged", unit: "/s" },
@@ -92,16 +137,20 @@ function listFigures({ figures, devices }, history) {
 /** @param {any[] | null} destinations */
 export function destinationsView(destinations) {
   if (!destinations) return h("p.empty", "A part of the hub does not answer, so the delays are unknown.");
-  return table("Destinations", ["Destination", "Type", ">Waiting", ">Behind", "State"], destinations.map((it) => ({
-    key: `${it.name} ${it.consumerGroup}`,
-    cells: [
-      h("code", it.name, it.consumerGroup && ` / ${it.consumerGroup}`),
-      h("span.quiet", TYPES[it.type]),
-      it.partitions ? number(it.waiting) : "–",
-      it.partitions ? duration(it.delaySeconds) : "–",
-      destinationState(it),
-    ],
-  })));
+  return table(
+    "Destinations",
+    ["Destination", "Type", ">Waiting", ">Behind", "State"],
+    destinations.map((it) => ({
+      key: `${it.name} ${it.consumerGroup}`,
+      cells: [
+        h("code", it.name, it.consumerGroup && ` / ${it.consumerGroup}`),
+        h("span.quiet", TYPES[it.type]),
+        it.partitions ? number(it.waiting) : "–",
+        it.partitions ? duration(it.delaySeconds) : "–",
+        destinationState(it),
+      ],
+    })),
+  );
 }
 
 /** @param {any} destination */
@@ -109,31 +158,63 @@ function destinationState({ health, readers, waiting, delaySeconds, lastActiveTi
   if (health?.healthStatus === "unhealthy") return state("bad", visible(health.lastKnownError));
   if (health) return health.delivered || waiting ? state("good", "Delivering") : state("off", "Nothing to deliver yet");
   if (!readers) return state("off", lastActiveTime ? `Last read ${ago(lastActiveTime)}` : "No receiver");
-  return state(delaySeconds > LATE_SECONDS ? "warn" : "good", `${delaySeconds > LATE_SECONDS ? "Late" : "Reading"}, ${count(readers, "receiver")}`);
+  return state(
+    delaySeconds > LATE_SECONDS ? "warn" : "good",
+    `${delaySeconds > LATE_SECONDS ? "Late" : "Reading"}, ${count(readers, "receiver")}`,
+  );
 }
 
 /** @param {any[]} changes */
 function changesView(changes) {
   if (!changes.length) return h("p.empty", "Nobody has changed the hub since its nodes started.");
-  return h("ul.changes", changes.slice(0, 6).map(({ time, operation, ids, person, subject: account, policy }) => {
-    const [verb, ...subject] = operation.replace("routing_part", "route_or_endpoint").split("_");
-    const text = capital([VERBS[verb] ?? verb, ...subject].join(" "));
-    return h("li", h("time", clock(time)), h("div", h("strong", text, " ", h("code", visible(ids))), h("small", person ? visible(person === account ? person : `${person} (${account})`) : `policy ${policy}`)));
-  }));
+  return h(
+    "ul.changes",
+    changes.slice(0, 6).map(({ time, operation, ids, person, subject: account, policy }) => {
+      const [verb, ...subject] = operation.replace("routing_part", "route_or_endpoint").split("_");
+      const text = capital([VERBS[verb] ?? verb, ...subject].join(" "));
+      return h(
+        "li",
+        h("time", clock(time)),
+        h(
+          "div",
+          h("strong", text, " ", h("code", visible(ids))),
+          h("small", person ? visible(person === account ? person : `${person} (${account})`) : `policy ${policy}`),
+        ),
+      );
+    }),
+  );
 }
 
 /** A node that stops cannot report the end of its connections, and its log ends with it. @param {any} status */
 function lossesView({ events, cluster }) {
   return cluster.nodes.map(({ id, state: current }) => {
     const event = events.find((it) => it.node === id && it.state === "down");
-    return (event || current === "down") && h("p", state(current === "down" ? "bad" : "off",
-      `Node ${id} became unreachable${event ? ` at ${clock(event.time)}` : ""}. Its connections were lost with it, and so were the problems that it had recorded.`));
+    return (
+      (event || current === "down") &&
+      h(
+        "p",
+        state(
+          current === "down" ? "bad" : "off",
+          `Node ${id} became unreachable${event ? ` at ${clock(event.time)}` : ""}. Its connections were lost with it, and so were the problems that it had recorded.`,
+        ),
+      )
+    );
   });
 }
 
 /** @param {{entries: any[]}} log */
 function refusalsView({ entries }) {
-  return table("Problems of clients", ["Last", "Client", "Problem", ">Times"], entries.toReversed().map((it) => ({
-    cells: [ago(it.time), it.deviceId ? deviceLink(it.deviceId, true) : it.address, h("span.wrap", visible(it.message)), number(it.count)],
-  })), "The running nodes have recorded no problem of a client.");
+  return table(
+    "Problems of clients",
+    ["Last", "Client", "Problem", ">Times"],
+    entries.toReversed().map((it) => ({
+      cells: [
+        ago(it.time),
+        it.deviceId ? deviceLink(it.deviceId, true) : it.address,
+        h("span.wrap", visible(it.message)),
+        number(it.count),
+      ],
+    })),
+    "The running nodes have recorded no problem of a client.",
+  );
 }

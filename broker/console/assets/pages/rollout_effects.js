@@ -11,7 +11,9 @@ const NAMES_MAX = 8;
 function readTarget(text, isOfModules = false) {
   const [, from, modules, rest] = text.trim().match(/^(from\s+devices(\.modules)?(?:\s+where)?(?:\s+|$))?(.*)$/is);
   const condition = rest === "*" || (from && !rest) ? "true" : rest || "false";
-  return modules || isOfModules ? { source: "devices.modules", noun: "module", condition } : { source: "devices", noun: "device", condition };
+  return modules || isOfModules
+    ? { source: "devices.modules", noun: "module", condition }
+    : { source: "devices", noun: "device", condition };
 }
 
 /** @param {string} text the condition of a job @param {AbortSignal} signal */
@@ -23,7 +25,9 @@ export async function describeJob(text, signal) {
 /** @param {any} before null for a new rollout @param {any} after null if it is deleted, else with the same content @param {AbortSignal} signal */
 export async function describeRollout(before, after, signal) {
   const { content } = before ?? after;
-  const [old, next] = [before, after].map((it) => readTarget(it?.targetCondition ?? "", Boolean(content.moduleContent)));
+  const [old, next] = [before, after].map((it) =>
+    readTarget(it?.targetCondition ?? "", Boolean(content.moduleContent)),
+  );
   const isApplied = `configurations.[[${before?.id}]].status = 'Applied'`;
   const [applied, staying, targeted] = await Promise.all([
     before ? countRows(isApplied, signal, old.source) : 0,
@@ -33,15 +37,20 @@ export async function describeRollout(before, after, signal) {
   ]);
   const leaving = count(applied - staying, old.noun);
   const names = listProperties(content).map((name) => `\`${name}\``);
-  const named = names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "");
+  const named =
+    names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "");
   const isBase = isBaseDeployment(content);
   const isLosing = applied > staying || !after;
   return [
     after && `This applies to ${count(targeted, next.noun)} now.`,
     after && isBase && targeted > 0 && "It can replace their modules.",
-    isLosing && named && `This removes ${named} from ${leaving}. Earlier values do not return, unless another rollout sets them.`,
+    isLosing &&
+      named &&
+      `This removes ${named} from ${leaving}. Earlier values do not return, unless another rollout sets them.`,
     isLosing && isBase && `The deployment ends on ${leaving}. Its modules stay until another deployment applies.`,
-  ].filter(Boolean).join(" ");
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 /** @param {any} content of a rollout */
@@ -57,7 +66,10 @@ function listProperties({ deviceContent, moduleContent, modulesContent }) {
   };
   const layers = Object.entries(modulesContent ?? {}).filter(([, settings]) => !(DESIRED in settings));
   return [
-    ...Object.entries(deviceContent ?? moduleContent ?? {}).flatMap(leaves).map((name) => name.slice(DESIRED.length + 1)).filter(Boolean),
+    ...Object.entries(deviceContent ?? moduleContent ?? {})
+      .flatMap(leaves)
+      .map((name) => name.slice(DESIRED.length + 1))
+      .filter(Boolean),
     ...layers.flatMap(([module, settings]) => Object.keys(settings).map((name) => module + name.slice(DESIRED.length))),
   ];
 }

@@ -35,10 +35,17 @@ function takeProviderError() {
 
 /** Only a token leaves the page, and it is valid only for signing in. @param {string} text */
 async function useConnectionString(text) {
-  const parts = Object.fromEntries(text.trim().split(";").map((part) => part.split(/=(.*)/s)));
+  const parts = Object.fromEntries(
+    text
+      .trim()
+      .split(";")
+      .map((part) => part.split(/=(.*)/s)),
+  );
   const { HostName: host, SharedAccessKeyName: policy, SharedAccessKey: key } = parts;
   if (!host || !policy || !/^[A-Za-z0-9+/]+=*$/.test(key ?? "")) {
-    throw new Error("This is not the connection string of a policy. It has `HostName`, `SharedAccessKeyName` and `SharedAccessKey`.");
+    throw new Error(
+      "This is not the connection string of a policy. It has `HostName`, `SharedAccessKeyName` and `SharedAccessKey`.",
+    );
   }
   const token = await signToken(`${host}/console`, key, Math.floor(Date.now() / 1000) + SESSION_SECONDS);
   await call("POST", "/console/session", { headers: { authorization: `${token}&skn=${encodeURIComponent(policy)}` } });
@@ -52,24 +59,56 @@ export function signIn(onSignedIn) {
     const input = event.target.querySelector("input");
     const text = input.value;
     input.value = "";
-    error = await useConnectionString(text).then(() => null, (thrown) => thrown);
+    error = await useConnectionString(text).then(
+      () => null,
+      (thrown) => thrown,
+    );
     error ? redraw() : onSignedIn();
   };
   const view = () => [
     h("h1", isLocal ? "Open the console with a new link." : `Sign in to ${app.access.hostname}`),
     error && failure(error),
-    app.access.hasProvider && h("section",
-      h("a.button.primary", { href: `/console/login${queryString({ next: location.pathname + location.search })}`, "data-leaves": true },
-        "Sign in with your organization")),
-    !isLocal && h("section", h("form", { onsubmit },
-      h("h2", h("label", { for: "secret" }, "Connection string of a policy")),
-      h("div.inline", h("input", { id: "secret", type: "password", autocomplete: "off", required: true, placeholder: "HostName=…" }),
-        h("button", { type: "submit" }, "Sign in")),
-      h("p.quiet", "Its key does not leave this page and is not stored. The session lasts eight hours."))),
-    h("section",
+    app.access.hasProvider &&
+      h(
+        "section",
+        h(
+          "a.button.primary",
+          { href: `/console/login${queryString({ next: location.pathname + location.search })}`, "data-leaves": true },
+          "Sign in with your organization",
+        ),
+      ),
+    !isLocal &&
+      h(
+        "section",
+        h(
+          "form",
+          { onsubmit },
+          h("h2", h("label", { for: "secret" }, "Connection string of a policy")),
+          h(
+            "div.inline",
+            h("input", {
+              id: "secret",
+              type: "password",
+              autocomplete: "off",
+              required: true,
+              placeholder: "HostName=…",
+            }),
+            h("button", { type: "submit" }, "Sign in"),
+          ),
+          h("p.quiet", "Its key does not leave this page and is not stored. The session lasts eight hours."),
+        ),
+      ),
+    h(
+      "section",
       h("h2", "From a terminal"),
-      h("p", isLocal ? "Each link works once. This command opens the console again:" : "This command opens the console, already signed in:"),
-      snippet("ironhub console", "the command")),
+      h(
+        "p",
+        isLocal
+          ? "Each link works once. This command opens the console again:"
+          : "This command opens the console, already signed in:",
+      ),
+      snippet("ironhub console", "the command"),
+    ),
   ];
   return { title: "Sign in", command: () => "ironhub console", view };
 }

@@ -44,7 +44,11 @@ export function queryString(values) {
  */
 
 /** Returns the JSON and the headers of a response. @param {string} method @param {string} url @param {Options} options */
-export async function exchange(method, url, { query = {}, body, headers = {}, signal, seconds = TIMEOUT_SECONDS, keepsNumbers } = {}) {
+export async function exchange(
+  method,
+  url,
+  { query = {}, body, headers = {}, signal, seconds = TIMEOUT_SECONDS, keepsNumbers } = {},
+) {
   const isJson = body !== undefined && typeof body !== "string";
   const request = new Request(url + queryString(query), {
     method,
@@ -63,7 +67,10 @@ export async function exchange(method, url, { query = {}, body, headers = {}, si
   } catch {
     signal?.throwIfAborted();
     const unknown = method === "GET" ? "" : " It may have carried out the request.";
-    throw new ApiError(0, `${isLocal ? "The command `ironhub console` or the hub" : "The hub"} does not answer.${unknown}`);
+    throw new ApiError(
+      0,
+      `${isLocal ? "The command `ironhub console` or the hub" : "The hub"} does not answer.${unknown}`,
+    );
   }
   const json = parseOrNull(text, keepsNumbers ? keepNumber : undefined);
   if (response.status === 401 && url !== "/console/session") dispatchEvent(new Event("unauthorized"));
@@ -118,7 +125,13 @@ export function runQuery(query, options) {
 
 /** @param {string} condition @param {AbortSignal} signal @returns {Promise<number>} */
 export async function countRows(condition, signal, source = "devices") {
-  return (await runQuery(`SELECT COUNT() AS n FROM ${source}${condition === "true" ? "" : ` WHERE ${condition}`}`, { signal })).rows[0]?.n ?? 0;
+  return (
+    (
+      await runQuery(`SELECT COUNT() AS n FROM ${source}${condition === "true" ? "" : ` WHERE ${condition}`}`, {
+        signal,
+      })
+    ).rows[0]?.n ?? 0
+  );
 }
 
 /** Signs a SAS token in the browser. @param {string} resource @param {string} key in base64 @param {number} expiry in Unix seconds */

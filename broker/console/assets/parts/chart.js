@@ -39,17 +39,40 @@ export function chart(history, rows, marks) {
     const line = runs.map((run) => `M${run.join("L")}`).join("");
     const area = runs.map((run) => `M${run[0][0]},${HEIGHT}L${run.join("L")}V${HEIGHT}z`).join("");
     const range = values.length ? `between ${number(Math.min(...values))} and ${number(top)}` : "no history yet";
-    return h("div.row", { key: name, class: isBad ? "bad" : null },
+    return h(
+      "div.row",
+      { key: name, class: isBad ? "bad" : null },
       h("div.label", label, h("small", note)),
-      h("svg", { viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", "aria-label": `${label}: ${range}`,
-        onpointermove: point, onpointerleave: point }, h("path.area", { d: area }), h("path.stroke", { d: line })),
-      h("div.now", number(pointed ? pointed[1][index] : value), h("small", unit), h("small.peak", top >= Math.max(value, 0.1) && `peak ${number(top)}`)));
+      h(
+        "svg",
+        {
+          viewBox: `0 0 ${WIDTH} ${HEIGHT}`,
+          preserveAspectRatio: "none",
+          role: "img",
+          "aria-label": `${label}: ${range}`,
+          onpointermove: point,
+          onpointerleave: point,
+        },
+        h("path.area", { d: area }),
+        h("path.stroke", { d: line }),
+      ),
+      h(
+        "div.now",
+        number(pointed ? pointed[1][index] : value),
+        h("small", unit),
+        h("small.peak", top >= Math.max(value, 0.1) && `peak ${number(top)}`),
+      ),
+    );
   };
   const visible = marks.filter(({ time }) => end - Date.parse(time) / 1000 < seconds);
   const lines = pointed ? [{ time: pointed[0] * 1000, text: "" }] : visible;
   const markView = ({ time, text }, index) => {
     const at = place(new Date(time).getTime() / 1000);
-    return h("div.mark", { class: at > 0.7 ? "late" : null, style: { "--at": at } }, index === 0 && h("span", `${clock(time)} ${text}`));
+    return h(
+      "div.mark",
+      { class: at > 0.7 ? "late" : null, style: { "--at": at } },
+      index === 0 && h("span", `${clock(time)} ${text}`),
+    );
   };
   const ticks = [4, 3, 2, 1].map((quarter) => h("span", clock((end - (seconds * quarter) / 4) * 1000)));
   return h("div.pulse", rows.map(rowView), lines.map(markView), h("div.axis", h("div", ticks, h("span", "now"))));

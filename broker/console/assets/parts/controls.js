@@ -54,7 +54,12 @@ export function head(title, text, ...actions) {
 
 /** @param {string} title @param {any} actions @param {...any} content */
 export function section(title, actions, ...content) {
-  return h("section", { key: title, "aria-label": title }, h("header", h("h2", title), h("div.actions", actions)), content);
+  return h(
+    "section",
+    { key: title, "aria-label": title },
+    h("header", h("h2", title), h("div.actions", actions)),
+    content,
+  );
 }
 
 /**
@@ -66,22 +71,54 @@ export function table(name, columns, rows, empty) {
   if (!rows.length && empty) return h("p.empty", empty);
   const align = columns.map((column) => (/^[>~]/.test(column) ? "n" : null));
   const title = (/** @type {any} */ column) =>
-    typeof column !== "string" ? column : column.startsWith("~") ? h("span.hidden", column.slice(1)) : column.replace(/^>/, "");
-  return h("div.scroll", { role: "group", "aria-label": name, tabindex: 0 }, h("table",
-    h("thead", h("tr", columns.map((column, index) => h("th", { scope: "col", class: align[index] }, title(column))))),
-    h("tbody", rows.map(({ cells, ...props }, row) => h("tr", { key: row, ...props },
-      cells.map((cell, index) => h("td", { key: index, class: align[index] }, [cell])))))));
+    typeof column !== "string"
+      ? column
+      : column.startsWith("~")
+        ? h("span.hidden", column.slice(1))
+        : column.replace(/^>/, "");
+  return h(
+    "div.scroll",
+    { role: "group", "aria-label": name, tabindex: 0 },
+    h(
+      "table",
+      h(
+        "thead",
+        h(
+          "tr",
+          columns.map((column, index) => h("th", { scope: "col", class: align[index] }, title(column))),
+        ),
+      ),
+      h(
+        "tbody",
+        rows.map(({ cells, ...props }, row) =>
+          h(
+            "tr",
+            { key: row, ...props },
+            cells.map((cell, index) => h("td", { key: index, class: align[index] }, [cell])),
+          ),
+        ),
+      ),
+    ),
+  );
 }
 
 /** Names with their values. Pairs without a value are left out. @param {string} style @param {any[][]} pairs */
 export function facts(style, pairs) {
   const present = pairs.filter(([, value]) => value != null && value !== "" && value !== false);
-  return present.length > 0 && h(`dl.${style}`, present.map(([name, value]) => h("div", h("dt", [name]), h("dd", [value]))));
+  return (
+    present.length > 0 &&
+    h(
+      `dl.${style}`,
+      present.map(([name, value]) => h("div", h("dt", [name]), h("dd", [value]))),
+    )
+  );
 }
 
 /** A choice of one. @param {string} name @param {Record<string, string>} labels @param {string} chosen @param {(value: string) => void} choose */
 export function segmented(name, labels, chosen, choose) {
-  const choices = Object.entries(labels).map(([value, label]) => button(label, () => choose(value), { pressed: value === chosen }));
+  const choices = Object.entries(labels).map(([value, label]) =>
+    button(label, () => choose(value), { pressed: value === chosen }),
+  );
   return h("div.segmented", { role: "group", "aria-label": name }, choices);
 }
 

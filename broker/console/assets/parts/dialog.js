@@ -52,7 +52,10 @@ export function openDialog(name, view, style = "") {
  */
 export function openForm({ title, text, effect, fields = [], submit, isDangerous, command, run }) {
   const values = Object.fromEntries(fields.map((field) => [field.name, initialValue(field)]));
-  let progress = "", error = null, result = null, counted = effect ? null : "";
+  let progress = "",
+    error = null,
+    result = null,
+    counted = effect ? null : "";
   const dialog = openDialog(title, ({ draw, close, signal }) => {
     const report = (/** @type {string} */ text) => {
       progress = text;
@@ -81,22 +84,47 @@ export function openForm({ title, text, effect, fields = [], submit, isDangerous
       draw();
     };
     // With nothing to fill in, Enter must not destroy anything by accident.
-    const cancel = h("button", { type: "button", onclick: close, autofocus: isDangerous && !fields.length }, progress ? "Stop" : "Cancel");
-    const confirm = h("button", { type: "submit", disabled: counted === null, class: isDangerous ? "danger" : "primary", autofocus: !isDangerous && !fields.length }, submit);
-    return h("form.form", { onsubmit },
+    const cancel = h(
+      "button",
+      { type: "button", onclick: close, autofocus: isDangerous && !fields.length },
+      progress ? "Stop" : "Cancel",
+    );
+    const confirm = h(
+      "button",
+      {
+        type: "submit",
+        disabled: counted === null,
+        class: isDangerous ? "danger" : "primary",
+        autofocus: !isDangerous && !fields.length,
+      },
+      submit,
+    );
+    return h(
+      "form.form",
+      { onsubmit },
       h("h2", title),
       text && h("p", text),
-      effect && h("div", { "aria-live": "polite" }, counted === null ? waiting("Counting…") : counted && h("p.question", sentence(counted))),
-      fields.filter((field) => field.when?.(values) ?? true).map((field) => fieldView(field, values[field.name], change)),
+      effect &&
+        h(
+          "div",
+          { "aria-live": "polite" },
+          counted === null ? waiting("Counting…") : counted && h("p.question", sentence(counted)),
+        ),
+      fields
+        .filter((field) => field.when?.(values) ?? true)
+        .map((field) => fieldView(field, values[field.name], change)),
       error && (error.isQuestion ? h("p.question", { role: "alert" }, sentence(error.message)) : failure(error)),
       progress && waiting(progress),
       h("footer", confirm, cancel),
-      h("div.command", snippet(command(values), "the command")));
+      h("div.command", snippet(command(values), "the command")),
+    );
   });
-  effect?.(dialog.signal).catch((thrown) => `Counting the affected devices has failed: ${thrown.message}`).then((found) => {
-    counted = found;
-    dialog.draw();
-  });
+  effect?.(dialog.signal)
+    .catch((thrown) => `Counting the affected devices has failed: ${thrown.message}`)
+    .then((found) => {
+      counted = found;
+      dialog.draw();
+    });
   return dialog;
 }
 
@@ -124,22 +152,61 @@ function listOptions({ options }) {
 /** @param {Field} field @param {any} value @param {(name: string, value: any) => void} change */
 function fieldView(field, value, change) {
   const { name, label, type = "text", hint, required } = field;
-  const checkbox = (/** @type {string} */ text, /** @type {boolean} */ checked, /** @type {(checked: boolean) => any} */ next) =>
-    h("label.choice", h("input", { type: "checkbox", checked, onchange: (event) => change(name, next(event.target.checked)) }), text);
-  if (type === "checkbox") return h("div", { key: name }, checkbox(label, value, (checked) => checked));
+  const checkbox = (
+    /** @type {string} */ text,
+    /** @type {boolean} */ checked,
+    /** @type {(checked: boolean) => any} */ next,
+  ) =>
+    h(
+      "label.choice",
+      h("input", { type: "checkbox", checked, onchange: (event) => change(name, next(event.target.checked)) }),
+      text,
+    );
+  if (type === "checkbox")
+    return h(
+      "div",
+      { key: name },
+      checkbox(label, value, (checked) => checked),
+    );
   if (type === "checkboxes") {
-    return h("fieldset", { key: name }, h("legend", label), listOptions(field).map(([option, text]) =>
-      checkbox(text, value.includes(option), (checked) => (checked ? [...value, option] : value.filter((it) => it !== option)))));
+    return h(
+      "fieldset",
+      { key: name },
+      h("legend", label),
+      listOptions(field).map(([option, text]) =>
+        checkbox(text, value.includes(option), (checked) =>
+          checked ? [...value, option] : value.filter((it) => it !== option),
+        ),
+      ),
+    );
   }
   const id = `field-${name}`;
-  const props = { id, required, spellcheck: "false", autocomplete: "off", "aria-describedby": hint && `${id}-hint`,
-    oninput: (event) => change(name, event.target.value) };
+  const props = {
+    id,
+    required,
+    spellcheck: "false",
+    autocomplete: "off",
+    "aria-describedby": hint && `${id}-hint`,
+    oninput: (event) => change(name, event.target.value),
+  };
   const rows = Math.min(18, Math.max(3, String(field.value).split("\n").length + 1));
-  const input = {
-    lines: () => h("textarea.mono", { ...props, rows }, field.value),
-    select: () => h("select", props, listOptions(field).map(([option, text]) => h("option", { value: option, selected: option === value }, text))),
-  }[type]?.() ?? h("input", { ...props, type, value: field.value });
-  return h("div.field", { key: name }, h("label", { for: id }, label), input, hint && h("small", { id: `${id}-hint` }, hint));
+  const input =
+    {
+      lines: () => h("textarea.mono", { ...props, rows }, field.value),
+      select: () =>
+        h(
+          "select",
+          props,
+          listOptions(field).map(([option, text]) => h("option", { value: option, selected: option === value }, text)),
+        ),
+    }[type]?.() ?? h("input", { ...props, type, value: field.value });
+  return h(
+    "div.field",
+    { key: name },
+    h("label", { for: id }, label),
+    input,
+    hint && h("small", { id: `${id}-hint` }, hint),
+  );
 }
 
 /** Reads the JSON of a field. An empty field is undefined. @param {string} label @param {string} text */
@@ -153,16 +220,21 @@ export function readJson(label, text) {
 
 /** The lines of a field that are not empty. @param {string} text */
 export function readLines(text) {
-  return text.split("\n").map((line) => line.trim()).filter(Boolean);
+  return text
+    .split("\n")
+    .map((line) => line.trim())
+    .filter(Boolean);
 }
 
 /** Reads lines of the form name=value. @param {string} text */
 export function readProperties(text) {
-  return Object.fromEntries(readLines(text).map((line) => {
-    const [, name, value] = line.match(/^([^=]+)=(.*)$/) ?? [];
-    if (!name) throw new Error(`The property "${line}" must have the form name=value.`);
-    return [name.trim(), value.trim()];
-  }));
+  return Object.fromEntries(
+    readLines(text).map((line) => {
+      const [, name, value] = line.match(/^([^=]+)=(.*)$/) ?? [];
+      if (!name) throw new Error(`The property "${line}" must have the form name=value.`);
+      return [name.trim(), value.trim()];
+    }),
+  );
 }
 
 /**

@@ -61,12 +61,16 @@ export function clock(time, digits = 4) {
 
 /** Shows characters that would hide or reorder text, such as the right-to-left override, and cuts piles of combining marks. @param {string} text */
 export function visible(text) {
-  return text.replace(/(\p{M}{8})\p{M}+/gu, "$1…").replace(/[^\P{C}\n\t]/gu, (char) => `\\u{${char.codePointAt(0).toString(16)}}`);
+  return text
+    .replace(/(\p{M}{8})\p{M}+/gu, "$1…")
+    .replace(/[^\P{C}\n\t]/gu, (char) => `\\u{${char.codePointAt(0).toString(16)}}`);
 }
 
 /** Shows the parts of a sentence in backticks as code. @param {string} text */
 export function sentence(text) {
-  return visible(text).split("`").map((part, index) => (index % 2 ? h("code", part) : part));
+  return visible(text)
+    .split("`")
+    .map((part, index) => (index % 2 ? h("code", part) : part));
 }
 
 /** Colors a JSON text without parsing it, so that its numbers stay as they were sent. @param {string} source */
@@ -91,7 +95,10 @@ export function shorten(text) {
 /** The body of a message. @param {{body: string, bodyEncoding: string, isTruncated: boolean}} message */
 export function messageBody({ body, bodyEncoding, isTruncated }) {
   if (body === undefined) return h("span.quiet", "not kept after its delivery");
-  return [bodyEncoding === "hex" ? [h("span.quiet", "binary "), shorten(body)] : colored(shorten(body)), isTruncated && "…"];
+  return [
+    bodyEncoding === "hex" ? [h("span.quiet", "binary "), shorten(body)] : colored(shorten(body)),
+    isTruncated && "…",
+  ];
 }
 
 /** Quotes a word for a shell. Ids come from strangers, and people paste these commands. @param {string} text */
@@ -110,8 +117,13 @@ export function quote(text) {
  */
 export function command(words, args = [], options = {}) {
   const flags = Object.entries(options).flatMap(([name, values]) =>
-    [values].flat().filter((value) => value != null && value !== "" && value !== false).map((value) =>
-      value === true ? `--${name}` : `--${name}${/^-/.test(value) ? "=" : " "}${quote(String(value))}`));
+    [values]
+      .flat()
+      .filter((value) => value != null && value !== "" && value !== false)
+      .map((value) =>
+        value === true ? `--${name}` : `--${name}${/^-/.test(value) ? "=" : " "}${quote(String(value))}`,
+      ),
+  );
   const values = args.map((value) => quote(String(value)));
   // An id must not pass for an option.
   const rest = args.some((value) => /^-/.test(value)) ? [...flags, "--", ...values] : [...values, ...flags];

@@ -10,7 +10,8 @@ const STATES = {
 /** The states that have an index in every hub. */
 const INDEXED_STATES = ["connected", "disabled"];
 /** The hub's own properties. A tag or reported property can have the same name. */
-const OWN = /^(deviceId|status(Reason|UpdateTime)?|connectionState(UpdatedTime)?|lastActivityTime|cloudToDeviceMessageCount|authenticationType|modelId|capabilities\.iotEdge)$/i;
+const OWN =
+  /^(deviceId|status(Reason|UpdateTime)?|connectionState(UpdatedTime)?|lastActivityTime|cloudToDeviceMessageCount|authenticationType|modelId|capabilities\.iotEdge)$/i;
 const QUOTED = /"[^"]*"?|(?<=[:=<>\s])'[^']*'?/g;
 const TERM = /^([\w$.-]+)(:|!=|<=|>=|=|<|>)(.*)$/s;
 const NUMBER = /^-?\d+(\.\d+)?$/;
@@ -18,7 +19,12 @@ const NUMBER = /^-?\d+(\.\d+)?$/;
 export const EXAMPLES = [
   ["pump-1", "ids that start with it"],
   ["*lyon", "ids that contain it"],
-  ["is:offline", `also ${Object.keys(STATES).filter((state) => state !== "offline").join(", ")}`],
+  [
+    "is:offline",
+    `also ${Object.keys(STATES)
+      .filter((state) => state !== "offline")
+      .join(", ")}`,
+  ],
   ["site:lyon", "a tag or reported property; also tags.site, reported.site, desired.site"],
   ["firmware<4.10", "numbers and versions; also <=, >, >=, !="],
   ["site:lyon OR site:oslo", "either of them"],
@@ -44,7 +50,10 @@ export function oneOf(ids) {
 /** The places in a twin that a name can mean. @param {string} name @param {string[]} indexedTags */
 export function findPaths(name, indexedTags) {
   const [, section, rest] = name.match(/^(?:(tags|(?:properties\.)?(?:reported|desired))\.)?(.*)$/s);
-  const steps = rest.split(".").map((step) => (/^[a-z_]\w*$/i.test(step) ? step : `[[${step}]]`)).join(".");
+  const steps = rest
+    .split(".")
+    .map((step) => (/^[a-z_]\w*$/i.test(step) ? step : `[[${step}]]`))
+    .join(".");
   const sections = section ? [section] : indexedTags.includes(rest) ? ["tags"] : ["tags", "reported"];
   const paths = sections.map((it) => `${it.replace(/^(reported|desired)/, "properties.$1")}.${steps}`);
   return OWN.test(name) && !indexedTags.includes(name) ? [name, ...paths] : paths;
@@ -60,10 +69,14 @@ export function readQuery(text) {
   const bare = text.replace(QUOTED, (it) => "_".repeat(it.length));
   const start = bare.match(/^\s*(select\s.*?\sfrom\s+devices(\s+where\s|\s*$)|where\s)/is)?.[0];
   if (/^\s*select\s/i.test(bare) && (!start || /\sgroup\s+by\s|^\s*select\s+top\s/i.test(bare))) {
-    throw new Error("This page lists devices, so a query must have the form `SELECT * FROM devices WHERE …`. Run others with `ironhub query`.");
+    throw new Error(
+      "This page lists devices, so a query must have the form `SELECT * FROM devices WHERE …`. Run others with `ironhub query`.",
+    );
   }
   if (start) return text.slice(start.length).trim();
-  return /(^|\s)(not\s|n?in\s*\[|(is_\w+|array_contains|(starts|ends)_?with|contains)\()|\s\(|^\s*\(.*\s|<>/i.test(bare) ? text : null;
+  return /(^|\s)(not\s|n?in\s*\[|(is_\w+|array_contains|(starts|ends)_?with|contains)\()|\s\(|^\s*\(.*\s|<>/i.test(bare)
+    ? text
+    : null;
 }
 
 /**
@@ -75,24 +88,32 @@ export function readQuery(text) {
 export function parseSearch(text, indexedTags) {
   const raw = readQuery(text);
   if (raw !== null) return { prefix: raw ? null : "", index: null, names: [], build: async () => raw };
-  const joined = text.replace(new RegExp(`(${QUOTED.source})|\\s*(!=|<=|>=|=|<|>)\\s*`, "g"), (_, quoted, operator) =>
-    operator ?? quoted.replace(/^'(.*?)'?$/s, '"$1"'));
+  const joined = text.replace(
+    new RegExp(`(${QUOTED.source})|\\s*(!=|<=|>=|=|<|>)\\s*`, "g"),
+    (_, quoted, operator) => operator ?? quoted.replace(/^'(.*?)'?$/s, '"$1"'),
+  );
   const words = joined.match(/(?:[^\s"]+|"[^"]*"?)+/g) ?? [];
   const isOperator = (/** @type {number} */ at) => at > 0 && /^(and|or)$/i.test(words[at] ?? "");
-  if (words.some((_, at) => isOperator(at) && (at === words.length - 1 || isOperator(at + 1)))) throw new Error("`AND` and `OR` need a word on each side.");
+  if (words.some((_, at) => isOperator(at) && (at === words.length - 1 || isOperator(at + 1))))
+    throw new Error("`AND` and `OR` need a word on each side.");
   const parsed = words.map((word, at) => (isOperator(at) ? null : parseTerm(word, indexedTags)));
   const terms = parsed.filter(Boolean);
   const hasChoice = words.some((word, at) => isOperator(at) && /^or$/i.test(word));
   return {
     prefix: terms.length === 0 ? "" : terms.length === 1 ? (terms[0].prefix ?? null) : null,
-    index: hasChoice || terms.some((term) => term.needsValues) ? null : (terms.find((term) => term.index)?.index ?? null),
+    index:
+      hasChoice || terms.some((term) => term.needsValues) ? null : (terms.find((term) => term.index)?.index ?? null),
     names: [...new Set(terms.map((term) => term.name).filter(Boolean))],
     build: async (readValues) => {
       const parts = await Promise.all(parsed.map((term, at) => term?.build(readValues) ?? words[at].toUpperCase()));
       // Words that only stand beside each other must all match, also beside an OR.
       const groups = [];
-      parts.forEach((part, at) => (isOperator(at) || isOperator(at - 1) ? groups.at(-1).push(part) : groups.push([part])));
-      return groups.map((group) => (group.length > 1 && groups.length > 1 ? `(${group.join(" ")})` : group.join(" "))).join(" AND ");
+      parts.forEach((part, at) =>
+        isOperator(at) || isOperator(at - 1) ? groups.at(-1).push(part) : groups.push([part]),
+      );
+      return groups
+        .map((group) => (group.length > 1 && groups.length > 1 ? `(${group.join(" ")})` : group.join(" ")))
+        .join(" AND ");
     },
   };
 }
@@ -107,7 +128,8 @@ function parseTerm(term, indexedTags) {
   }
   if (!name || name === "id") return { prefix: value, build: fixed(`STARTS_WITH(deviceId, ${literal(value)})`) };
   if (name === "is") {
-    if (!Object.hasOwn(STATES, value)) throw new Error(`After \`is:\` comes one of: ${Object.keys(STATES).join(", ")}.`);
+    if (!Object.hasOwn(STATES, value))
+      throw new Error(`After \`is:\` comes one of: ${Object.keys(STATES).join(", ")}.`);
     return { index: INDEXED_STATES.includes(value) && `the state ${value}`, build: fixed(STATES[value]) };
   }
   const paths = findPaths(name, indexedTags);
@@ -116,21 +138,27 @@ function parseTerm(term, indexedTags) {
     // People do not know whether a device reports 5 or "5".
     const forms = [literal(value), ...(/^(-?(0|[1-9]\d*)(\.\d+)?|true|false)$/.test(value) ? [value] : [])];
     const isEqual = operator !== "!=";
-    const test = forms.length > 1 ? `${isEqual ? "IN" : "NIN"} [${forms.join(", ")}]` : `${isEqual ? "=" : "!="} ${forms[0]}`;
+    const test =
+      forms.length > 1 ? `${isEqual ? "IN" : "NIN"} [${forms.join(", ")}]` : `${isEqual ? "=" : "!="} ${forms[0]}`;
     const isIndexed = isEqual && indexedTags.includes(name.replace(/^tags\./, ""));
     return { name, index: isIndexed && paths[0], build: fixed(any(paths.map((path) => `${path} ${test}`))) };
   }
   // Times have a fixed format, so their order is that of their letters.
-  if (/^\d{4}-\d\d-\d\d/.test(value)) return { name, build: fixed(any(paths.map((path) => `${path} ${operator} ${literal(value)}`))) };
-  if (OWN.test(name) && /time$/i.test(name)) throw new Error(`After \`${name}\` comes a time such as \`2026-12-27\` or \`2026-12-27T14:30\`.`);
+  if (/^\d{4}-\d\d-\d\d/.test(value))
+    return { name, build: fixed(any(paths.map((path) => `${path} ${operator} ${literal(value)}`))) };
+  if (OWN.test(name) && /time$/i.test(name))
+    throw new Error(`After \`${name}\` comes a time such as \`2026-12-27\` or \`2026-12-27T14:30\`.`);
   // The hub compares texts letter by letter, so the console chooses among the versions that exist.
-  const isMet = (/** @type {number} */ order) => (order === 0 ? operator.includes("=") : operator.includes(order < 0 ? "<" : ">"));
+  const isMet = (/** @type {number} */ order) =>
+    order === 0 ? operator.includes("=") : operator.includes(order < 0 ? "<" : ">");
   const build = async (/** @type {(path: string) => Promise<string[]>} */ readValues) => {
-    const parts = await Promise.all(paths.map(async (path) => {
-      const texts = (await readValues(path)).filter((it) => isMet(compareVersions(it, value))).sort(compareVersions);
-      const asText = texts.length ? [`${path} IN [${texts.map(literal).join(", ")}]`] : [];
-      return NUMBER.test(value) ? [...asText, `${path} ${operator} ${Number(value)}`] : asText;
-    }));
+    const parts = await Promise.all(
+      paths.map(async (path) => {
+        const texts = (await readValues(path)).filter((it) => isMet(compareVersions(it, value))).sort(compareVersions);
+        const asText = texts.length ? [`${path} IN [${texts.map(literal).join(", ")}]`] : [];
+        return NUMBER.test(value) ? [...asText, `${path} ${operator} ${Number(value)}`] : asText;
+      }),
+    );
     return any(parts.flat());
   };
   return { name, needsValues: true, build };

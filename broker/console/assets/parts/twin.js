@@ -41,8 +41,10 @@ export function compareProperties({ properties }) {
 
 /** The merge patch that turns `before` into `after`, or undefined if they are equal. @param {any} before @param {any} after */
 export function createPatch(before, after) {
-  if (!isObject(before) || !isObject(after)) return JSON.stringify(before) === JSON.stringify(after) ? undefined : after;
-  const own = (/** @type {any} */ object, /** @type {string} */ name) => (Object.hasOwn(object, name) ? object[name] : null);
+  if (!isObject(before) || !isObject(after))
+    return JSON.stringify(before) === JSON.stringify(after) ? undefined : after;
+  const own = (/** @type {any} */ object, /** @type {string} */ name) =>
+    Object.hasOwn(object, name) ? object[name] : null;
   const changes = [...new Set([...Object.keys(before), ...Object.keys(after)])]
     .map((name) => [name, createPatch(own(before, name), own(after, name))])
     .filter(([, change]) => change !== undefined);

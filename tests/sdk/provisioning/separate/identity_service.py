@@ -77,11 +77,28 @@ class IdentityService:
     def start_service(self, name):
         (self.folder / name).mkdir()
         prefix = f"AZIOT_{name.upper()}_CONFIG"
-        variables = {prefix: f"{self.folder}/{name}.toml", f"{prefix}_DIR": f"{self.folder}/{name}.d", "SSL_CERT_FILE": str(self.device.hub.ca)}
+        variables = {
+            prefix: f"{self.folder}/{name}.toml",
+            f"{prefix}_DIR": f"{self.folder}/{name}.d",
+            "SSL_CERT_FILE": str(self.device.hub.ca),
+        }
         (self.folder / f"{name}.d").mkdir()
-        command = ["unshare", "--map-root-user", "--mount", "bash", "-c", START, "bash", self.folder, name, self.program]
+        command = [
+            "unshare",
+            "--map-root-user",
+            "--mount",
+            "bash",
+            "-c",
+            START,
+            "bash",
+            self.folder,
+            name,
+            self.program,
+        ]
         with open(self.log, "ab") as log:
-            process = self.stack.enter_context(subprocess.Popen(command, env={**os.environ, **variables}, stdout=log, stderr=log))
+            process = self.stack.enter_context(
+                subprocess.Popen(command, env={**os.environ, **variables}, stdout=log, stderr=log)
+            )
         self.stack.callback(process.kill)
         until(lambda: process.poll() is not None or (self.folder / f"aziot/{name}.sock").exists(), self.log.read_text)
         return process.poll() is None
@@ -92,8 +109,12 @@ class IdentityService:
             connection.sock = socket.socket(socket.AF_UNIX)
             connection.sock.settimeout(LIMIT)
             connection.sock.connect(f"{self.folder}/aziot/{name}.sock")
-            connection.request("POST" if body else "GET", f"{path}?api-version=2020-09-01", body and json.dumps(body),
-                               {"Content-Type": "application/json"})
+            connection.request(
+                "POST" if body else "GET",
+                f"{path}?api-version=2020-09-01",
+                body and json.dumps(body),
+                {"Content-Type": "application/json"},
+            )
             response = connection.getresponse()
             text = response.read()
         assert response.status == 200, (text, self.log.read_text())
@@ -104,6 +125,10 @@ class IdentityService:
         resource = urllib.parse.quote(resource, safe="")
         expiry = int(time.time()) + 3600
         message = base64.b64encode(f"{resource}\n{expiry}".encode()).decode()
-        request = {"keyHandle": identity["auth"]["keyHandle"], "algorithm": "HMAC-SHA256", "parameters": {"message": message}}
+        request = {
+            "keyHandle": identity["auth"]["keyHandle"],
+            "algorithm": "HMAC-SHA256",
+            "parameters": {"message": message},
+        }
         signature = urllib.parse.quote(self.call("keyd", "/sign", request)["signature"], safe="")
         return f"SharedAccessSignature sr={resource}&sig={signature}&se={expiry}"

@@ -26,11 +26,15 @@ def read_variable(name):
 
 
 def run(*command, **options):
-    return subprocess.run(list(map(str, command)), capture_output=True, text=True, timeout=LIMIT, check=False, **options)
+    return subprocess.run(
+        list(map(str, command)), capture_output=True, text=True, timeout=LIMIT, check=False, **options
+    )
 
 
 def compile_device(name, variable, folder):
-    result = run("cc", Path(__file__).with_name(f"{name}.c"), "-o", folder / name, *shlex.split(read_variable(variable)))
+    result = run(
+        "cc", Path(__file__).with_name(f"{name}.c"), "-o", folder / name, *shlex.split(read_variable(variable))
+    )
     assert result.returncode == 0, result.stderr
     return folder / name
 
@@ -41,7 +45,9 @@ def register_with_c(tmp_path_factory):
 
     def register(device, transport):
         credentials = [device.key] if device.key else [device.certificate.chain, device.certificate.key_pem]
-        return run(program, transport, device.hub.hostname, SCOPE, Path(device.hub.ca).read_text(), device.id, *credentials)
+        return run(
+            program, transport, device.hub.hostname, SCOPE, Path(device.hub.ca).read_text(), device.id, *credentials
+        )
 
     return register
 
@@ -97,8 +103,16 @@ def register_with_dotnet(tmp_path_factory):
 
     def register(device, transport):
         credentials = [device.key] if device.key else device.certificate.files
-        return run("dotnet", folder / "out/Register.dll", transport, device.hub.hostname, SCOPE, device.id, *credentials,
-                   env={**variables, "SSL_CERT_FILE": device.hub.ca})
+        return run(
+            "dotnet",
+            folder / "out/Register.dll",
+            transport,
+            device.hub.hostname,
+            SCOPE,
+            device.id,
+            *credentials,
+            env={**variables, "SSL_CERT_FILE": device.hub.ca},
+        )
 
     return register
 
@@ -131,8 +145,12 @@ async def test_identity_service(hub, events, tmp_path, kind):
         module = service.call("identityd", "/identities/modules", {"type": "aziot", "moduleId": "sensor"})["spec"]
         for identity, client_id in ((own, device.id), (module, f"{device.id}/sensor")):
             path = f"devices/{client_id.replace('/', '/modules/')}"
-            token = service.create_token(f"{hub.hostname}/{path}", identity) if identity["auth"]["type"] == "sas" else None
-            client = await Requester.open_with(hub.hostname, Applicant(hub, device.id).context if token else device.context)
+            token = (
+                service.create_token(f"{hub.hostname}/{path}", identity) if identity["auth"]["type"] == "sas" else None
+            )
+            client = await Requester.open_with(
+                hub.hostname, Applicant(hub, device.id).context if token else device.context
+            )
             client.send_connect(client_id, f"{hub.hostname}/{client_id}/?api-version=2021-04-12", token)
             assert await client.return_code() == 0
             await client.send_acked(f"{path}/messages/events/", "registered")
@@ -155,7 +173,9 @@ def az(hub, tmp_path):
     variables = {"REQUESTS_CA_BUNDLE": hub.ca, "AZURE_CONFIG_DIR": str(tmp_path), "AZURE_CORE_COLLECT_TELEMETRY": "no"}
 
     def call(words, *arguments):
-        result = run(program, "iot", "dps", *words.split(), *arguments, "--login", hub.service, env={**os.environ, **variables})
+        result = run(
+            program, "iot", "dps", *words.split(), *arguments, "--login", hub.service, env={**os.environ, **variables}
+        )
         assert result.returncode == 0, result.stderr
         return json.loads(result.stdout or "null")
 
@@ -163,7 +183,9 @@ def az(hub, tmp_path):
 
 
 def test_az_manages_an_enrollment(az, hub):
-    created = az("enrollment create --eid by-az --attestation-type symmetricKey --device-id named --tags", '{"floor":3}')
+    created = az(
+        "enrollment create --eid by-az --attestation-type symmetricKey --device-id named --tags", '{"floor":3}'
+    )
     device = Applicant(hub, "by-az", created["attestation"]["symmetricKey"]["primaryKey"])
     assert device.register()["deviceId"] == "named"
     assert az("enrollment registration show --eid by-az")["assignedHub"] == hub.hostname
@@ -181,7 +203,10 @@ def test_az_manages_groups_and_exports_them(az, hub, tmp_path):
     key = az("enrollment-group create --gid az-keys --edge-enabled")["attestation"]["symmetricKey"]["primaryKey"]
     az("enrollment-group create --gid az-certificates --certificate-path", root.files[0])
     az("enrollment-group update --gid az-certificates --tags", '{"floor":4}')
-    devices = [Applicant(hub, "az-1", derive_key(key, "az-1")), Applicant(hub, "az-2", certificate=Certificate(tmp_path, "az-2", issuer=root))]
+    devices = [
+        Applicant(hub, "az-1", derive_key(key, "az-1")),
+        Applicant(hub, "az-2", certificate=Certificate(tmp_path, "az-2", issuer=root)),
+    ]
     assert [device.register()["deviceId"] for device in devices] == ["az-1", "az-2"]
     assert [state["deviceId"] for state in az("enrollment-group registration list --gid az-keys")] == ["az-1"]
     assert {"az-keys", "az-certificates"} <= {group["enrollmentGroupId"] for group in az("enrollment-group list")}

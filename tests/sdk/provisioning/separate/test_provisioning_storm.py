@@ -74,6 +74,7 @@ class Storm:
 
 def measure_telemetry(device, samples):
     """Runs in its own process, so that the storm does not delay the measurement. Records the start and the duration of messages."""
+
     async def run():
         while True:
             try:
@@ -91,7 +92,9 @@ def measure_telemetry(device, samples):
 
 def describe_times(times):
     times = sorted(times)
-    return ", ".join(f"{name} {1000 * times[int(part * (len(times) - 1))]:.1f} ms" for name, part in (("median", 0.5), ("p99", 0.99)))
+    return ", ".join(
+        f"{name} {1000 * times[int(part * (len(times) - 1))]:.1f} ms" for name, part in (("median", 0.5), ("p99", 0.99))
+    )
 
 
 def cpu_seconds(node):
@@ -137,11 +140,15 @@ async def test_each_device_has_one_identity(tmp_path, capsys):
         assert sorted(line.split("\t")[2] for line in registrations) == names
         times = [samples.get() for _ in range(samples.qsize())]
         with capsys.disabled():
-            print(f"\n{DEVICES} devices, {len(hub.nodes)} nodes, {KILLS} kills: {DEVICES / (end - start):.0f} registrations per second"
-                  f" with a limit of {RATE} on each node, {1000 * cpu / DEVICES:.2f} ms of the hub's CPU for each, including TLS")
+            print(
+                f"\n{DEVICES} devices, {len(hub.nodes)} nodes, {KILLS} kills: {DEVICES / (end - start):.0f} registrations per second"
+                f" with a limit of {RATE} on each node, {1000 * cpu / DEVICES:.2f} ms of the hub's CPU for each, including TLS"
+            )
             print(f"retries: {dict(storm.retries)}")
             print(f"telemetry before the storm: {describe_times(took for at, took in times if at < start)}")
-            print(f"telemetry until the first kill: {describe_times(took for at, took in times if start <= at < (first_kill or end))}")
+            print(
+                f"telemetry until the first kill: {describe_times(took for at, took in times if start <= at < (first_kill or end))}"
+            )
     finally:
         if sender:
             sender.kill()

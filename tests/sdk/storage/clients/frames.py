@@ -14,14 +14,18 @@ ROWS = 300_000
 
 def write_and_read_tables(container, options):
     numbers = numpy.arange(ROWS)
-    frame = pandas.DataFrame({"number": numbers, "value": numpy.random.default_rng(1).integers(1 << 60, size=ROWS), "day": numbers % 3})
+    frame = pandas.DataFrame(
+        {"number": numbers, "value": numpy.random.default_rng(1).integers(1 << 60, size=ROWS), "day": numbers % 3}
+    )
     root = f"abfs://{container}"
     for rows in [ROWS, 3]:
         frame[:rows].to_csv(f"{root}/a table.csv", index=False, storage_options=options)
         assert_frame_equal(pandas.read_csv(f"{root}/a table.csv", storage_options=options), frame[:rows])
     frame.to_parquet(f"{root}/table.parquet", storage_options=options)
     # A Parquet reader requests the end of the file, and then the ranges of the columns.
-    assert_frame_equal(pandas.read_parquet(f"{root}/table.parquet", columns=["value"], storage_options=options), frame[["value"]])
+    assert_frame_equal(
+        pandas.read_parquet(f"{root}/table.parquet", columns=["value"], storage_options=options), frame[["value"]]
+    )
     frame.to_parquet(f"{root}/days", partition_cols=["day"], storage_options=options)
     day = pandas.read_parquet(f"{root}/days", filters=[("day", "=", 1)], storage_options=options)
     assert list(day["number"]) == list(range(1, ROWS, 3))
@@ -35,7 +39,10 @@ def manage_files(container, options):
     files.pipe({f"{container}/a/1.csv": b"1", f"{container}/a/b/2.csv": b"2"})
     assert files.glob(f"{container}/**/*.csv") == [f"{container}/a/1.csv", f"{container}/a/b/2.csv"]
     assert {entry["name"]: entry["type"] for entry in files.ls(f"{container}/a", detail=True)} == {
-        f"{container}/a/1.csv": "file", f"{container}/a/b": "directory", f"{container}/a/large.bin": "file"}
+        f"{container}/a/1.csv": "file",
+        f"{container}/a/b": "directory",
+        f"{container}/a/large.bin": "file",
+    }
     files.mv(f"{container}/a/large.bin", f"{container}/moved.bin")
     assert files.cat_file(f"{container}/moved.bin") == content
     assert files.cat_file(f"{container}/moved.bin", start=5_000_000, end=6_000_000) == content[5_000_000:6_000_000]

@@ -21,22 +21,43 @@ SLOW = 4 * LIMIT
 
 def java_command(hub, storage):
     with open(hub.ca, "rb") as file:
-        authorities = [pkcs12.PKCS12Certificate(one, b"hub %d" % number)
-                       for number, one in enumerate(x509.load_pem_x509_certificates(file.read()))]
+        authorities = [
+            pkcs12.PKCS12Certificate(one, b"hub %d" % number)
+            for number, one in enumerate(x509.load_pem_x509_certificates(file.read()))
+        ]
     store = hub.data.parent / "trust.p12"
     if not store.exists():
         store.write_bytes(pkcs12.serialize_java_truststore(authorities, BestAvailableEncryption(b"changeit")))
-    return ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", f"-Djavax.net.ssl.trustStore={store}",
-            "-Djavax.net.ssl.trustStorePassword=changeit", "-cp", f"{TOOLS}/classes:{TOOLS}/jars/*", "LeaseHost",
-            hub.events, storage, CONTAINER]
+    return [
+        "java",
+        "-Xmx128m",
+        "-XX:+UseSerialGC",
+        "-XX:TieredStopAtLevel=1",
+        f"-Djavax.net.ssl.trustStore={store}",
+        "-Djavax.net.ssl.trustStorePassword=changeit",
+        "-cp",
+        f"{TOOLS}/classes:{TOOLS}/jars/*",
+        "LeaseHost",
+        hub.events,
+        storage,
+        CONTAINER,
+    ]
 
 
 COMMANDS = {
     "logstash-key": lambda hub: java_command(hub, hub.settings["IRONHUB_STORAGE_ACCOUNT_CONNECTION_STRING"]),
     "logstash-sas": lambda hub: java_command(hub, hub.storage),
     "logstash-address": lambda hub: java_command(
-        hub, hub.settings["IRONHUB_STORAGE_ACCOUNT_CONNECTION_STRING"].replace(hub.hostname, "127.0.0.1")),
-    "filebeat": lambda hub: [TOOLS / "readers", "filebeat", hub.events, hub.account["AccountName"], hub.account["AccountKey"], CONTAINER],
+        hub, hub.settings["IRONHUB_STORAGE_ACCOUNT_CONNECTION_STRING"].replace(hub.hostname, "127.0.0.1")
+    ),
+    "filebeat": lambda hub: [
+        TOOLS / "readers",
+        "filebeat",
+        hub.events,
+        hub.account["AccountName"],
+        hub.account["AccountKey"],
+        CONTAINER,
+    ],
     "telegraf": lambda hub: [TOOLS / "readers", "telegraf", hub.events, hub.data.parent / "offsets"],
 }
 
@@ -48,7 +69,9 @@ class Reader:
         self.output = path.with_suffix(".out")
         self.log = path.with_suffix(".log")
         with open(self.output, "wb") as output, open(self.log, "wb") as log:
-            self.process = subprocess.Popen(COMMANDS[kind](hub), stdin=subprocess.PIPE, stdout=output, stderr=log, env=hub.environment)
+            self.process = subprocess.Popen(
+                COMMANDS[kind](hub), stdin=subprocess.PIPE, stdout=output, stderr=log, env=hub.environment
+            )
 
     @property
     def events(self):
@@ -90,8 +113,11 @@ def send(hub, prefix):
 
 
 def wait_for_events(sent, *readers):
-    until(lambda: sent <= {event for reader in readers for event in reader.events},
-          lambda: f"{len(sent)} events: {[(reader.events, reader.log.read_text()[-3000:]) for reader in readers]}", SLOW)
+    until(
+        lambda: sent <= {event for reader in readers for event in reader.events},
+        lambda: f"{len(sent)} events: {[(reader.events, reader.log.read_text()[-3000:]) for reader in readers]}",
+        SLOW,
+    )
 
 
 def read_leases(hub):
@@ -115,8 +141,11 @@ def wait_for_shares(hub, shares):
 
 def wait_for_checkpoints(hub):
     last = {partition: number for partition, number in eventhub.last_numbers(hub).items() if number >= 0}
-    until(lambda: last.items() <= {partition: number for partition, (_, number) in read_leases(hub).items()}.items(),
-          lambda: f"checkpoints at {last}: {read_leases(hub)}", SLOW)
+    until(
+        lambda: last.items() <= {partition: number for partition, (_, number) in read_leases(hub).items()}.items(),
+        lambda: f"checkpoints at {last}: {read_leases(hub)}",
+        SLOW,
+    )
 
 
 @pytest.mark.parametrize("kind", ["logstash-key", "logstash-sas", "logstash-address", "filebeat"])

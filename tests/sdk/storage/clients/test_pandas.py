@@ -18,7 +18,12 @@ HUB = NamedHub
 def run(hub, function, name, options):
     result = subprocess.run(
         [TOOLS / "venv/bin/python", Path(__file__).with_name("frames.py"), function, name, json.dumps(options)],
-        env=hub.environment, capture_output=True, text=True, timeout=4 * LIMIT, check=False)
+        env=hub.environment,
+        capture_output=True,
+        text=True,
+        timeout=4 * LIMIT,
+        check=False,
+    )
     assert result.returncode == 0, result.stderr[-6000:]
     return result.stdout
 
@@ -30,15 +35,23 @@ def test_pandas_and_adlfs_use_a_container(hub, credentials, function):
     options = {
         "account SAS": {"connection_string": hub.storage},
         "account key": {"connection_string": hub.settings["IRONHUB_STORAGE_ACCOUNT_CONNECTION_STRING"]},
-        "container SAS": {"account_name": hub.account["AccountName"], "account_host": hub.hostname,
-                          "sas_token": url.partition("?")[2]},
+        "container SAS": {
+            "account_name": hub.account["AccountName"],
+            "account_host": hub.hostname,
+            "sas_token": url.partition("?")[2],
+        },
     }[credentials]
     run(hub, function, blobs.container_name, options)
 
 
 def test_pandas_reads_the_avro_files_of_a_route(hub):
-    endpoint = {"name": "store", "containerName": "routed", "encoding": "Avro", "batchFrequencyInSeconds": 1,
-                "fileNameFormat": "{iothub}/{partition}/{YYYY}/{MM}/{DD}/{HH}/{mm}.avro"}
+    endpoint = {
+        "name": "store",
+        "containerName": "routed",
+        "encoding": "Avro",
+        "batchFrequencyInSeconds": 1,
+        "fileNameFormat": "{iothub}/{partition}/{YYYY}/{MM}/{DD}/{HH}/{mm}.avro",
+    }
     put(hub, {"endpoints": {"storageContainers": [endpoint]}, "routes": [route("r", "DeviceMessages", "store")]})
     for number in range(4):
         eventhub.send(hub.device(f"routed-{number}"), 5)

@@ -23,10 +23,16 @@ class Rclone:
         self.root = f"hub:{self.blobs.container_name}"
         account = hub.account
         # Older versions, such as that of Debian 12, expect a domain and connect to ACCOUNT.DOMAIN.
-        endpoint = hub.hostname if subprocess.check_output(["rclone", "version"]).startswith(b"rclone v1.60.") else account["BlobEndpoint"]
+        endpoint = (
+            hub.hostname
+            if subprocess.check_output(["rclone", "version"]).startswith(b"rclone v1.60.")
+            else account["BlobEndpoint"]
+        )
         settings = {
             "container SAS": {"SAS_URL": url},
-            "account SAS": {"SAS_URL": hub.storage.removeprefix("BlobEndpoint=").replace(";SharedAccessSignature=", "?")},
+            "account SAS": {
+                "SAS_URL": hub.storage.removeprefix("BlobEndpoint=").replace(";SharedAccessSignature=", "?")
+            },
             "account key": {"ACCOUNT": account["AccountName"], "KEY": account["AccountKey"], "ENDPOINT": endpoint},
         }[credentials]
         settings["TYPE"] = "azureblob"
@@ -35,7 +41,11 @@ class Rclone:
     def __call__(self, *arguments, succeeds=True):
         result = subprocess.run(
             ["rclone", "--config", os.devnull, "--retries", "1", "--low-level-retries", "1", *arguments],
-            env=self.environment, capture_output=True, timeout=4 * LIMIT, check=False)
+            env=self.environment,
+            capture_output=True,
+            timeout=4 * LIMIT,
+            check=False,
+        )
         assert (result.returncode == 0) == succeeds, result.stderr.decode()
         return result.stdout
 
@@ -72,7 +82,10 @@ def test_files_are_copied_in_both_directions(rclone, folder, tmp_path):
     assert read_files(tmp_path / "back") == read_files(folder)
     assert (tmp_path / "back/empty").stat().st_mtime == (folder / "empty").stat().st_mtime
     large = "a folder/deeper/large.bin"
-    assert rclone("cat", "--offset", "4194300", "--count", "10", f"{rclone.root}/{large}") == read_files(folder)[large][4194300:][:10]
+    assert (
+        rclone("cat", "--offset", "4194300", "--count", "10", f"{rclone.root}/{large}")
+        == read_files(folder)[large][4194300:][:10]
+    )
 
 
 def test_sync_transfers_only_the_changes(rclone, folder):

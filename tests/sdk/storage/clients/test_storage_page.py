@@ -21,4 +21,6 @@ def test_rclone_copies_the_uploads_of_devices(terminals, tmp_path):
 
 
 def test_pandas_writes_and_reads_a_table(terminals):
-    assert "20.5" in terminals.run(f"{PREPARE}PATH={TOOLS}/venv/bin:$PATH\n" + block("docs/features/storage.md", "to_parquet"))
+    assert "20.5" in terminals.run(
+        f"{PREPARE}PATH={TOOLS}/venv/bin:$PATH\n" + block("docs/features/storage.md", "to_parquet")
+    )
