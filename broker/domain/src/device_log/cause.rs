@@ -84,7 +84,7 @@ causes! {
     WrongCommonName "wrong_common_name": "the client certificate is for another device",
         "Issue a certificate whose common name is the device id, or DEVICE/MODULE for a module.";
     CertificateNotTrusted "certificate_not_trusted": "the client certificate is not trusted",
-        "Add its authority with `ironhub ca add`, send intermediate certificates too, and check that none has \
+        "Add its authority with `ironhub ca create`, send intermediate certificates too, and check that none has \
          expired.";
     ClientIdMismatch "client_id_mismatch": "the client id does not match the device id in the user name",
         "Set the MQTT client id to the device id, or to DEVICE/MODULE for a module.";
