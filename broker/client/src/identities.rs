@@ -39,8 +39,7 @@ impl RestClient {
         self.put_identity(Target::device(id), device, None).await
     }
 
-    /// Lists up to `top` devices in the order of their ids, starting behind the id `after`. Hubs of older versions ignore
-    /// `after`.
+    /// Lists up to `top` devices in the order of their ids, starting behind the id `after`.
     pub async fn devices(
         &self,
         top: usize,

@@ -71,7 +71,7 @@ pub struct MethodRequest {
     pub name: String,
     /// The payload, as JSON.
     pub payload: Bytes,
-    /// Time until the service no longer waits for the response, in milliseconds. 0 if an older node sent the call.
+    /// Time until the service no longer waits for the response, in milliseconds.
     pub timeout_ms: u32,
 }
 message!(MethodRequest { 1 id, 2 name, 3 payload, 4 timeout_ms });

@@ -19,7 +19,7 @@ pub(super) struct Check {
     pub(super) find: fn(&Window<'_>) -> Findings,
 }
 
-const fn warning(
+const fn check(
     name: &'static str,
     advice: &'static str,
     find: fn(&Window<'_>) -> Findings,
@@ -38,7 +38,7 @@ impl Check {
 }
 
 pub(super) const CHECKS: &[Check] = &[
-    warning(
+    check(
         "NodeDown",
         "Start it, or repair its network. The hub stops if another node fails.",
         |window| {
@@ -46,10 +46,10 @@ pub(super) const CHECKS: &[Check] = &[
             when(states.get("down") > Some(&0.0), "A node is down".into())
         },
     ),
-    warning("NodesShareHost", "Move a node to another machine.", |window| {
+    check("NodesShareHost", "Move a node to another machine.", |window| {
         above(window, "ironhub_cluster_nodes_sharing_host", 1.0, "{} nodes run on the same host")
     }),
-    warning(
+    check(
         "NoLeader",
         "Start the nodes that are down, and check the network between them.",
         |window| {
@@ -57,11 +57,11 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .after(3),
-    warning("ReplicaBehind", "Do not stop another node until it has caught up.", |window| {
+    check("ReplicaBehind", "Do not stop another node until it has caught up.", |window| {
         above(window, "ironhub_raft_lag_entries", 10_000.0, "A node is {} log entries behind")
     })
     .after(30),
-    warning(
+    check(
         "ReplicaFailed",
         "Read the log of the node. Without other nodes, restore a backup.",
         |window| {
@@ -73,36 +73,36 @@ pub(super) const CHECKS: &[Check] = &[
             )
         },
     ),
-    warning("ReplicasDiffer", "Run `ironhub cluster verify`, and check the disks.", |window| {
+    check("ReplicasDiffer", "Run `ironhub cluster verify`, and check the disks.", |window| {
         when(
             window.increase("ironhub_partitions_differing_total") > 0.0,
             "Replicas differed".into(),
         )
     })
     .keep(86_400),
-    warning("DiskAlmostFull", "Enlarge the disk, or lower `events.retention_hours`.", |window| {
+    check("DiskAlmostFull", "Enlarge the disk, or lower `events.retention_hours`.", |window| {
         let free =
             window.now.sum("ironhub_disk_free_bytes") / window.now.sum("ironhub_disk_size_bytes");
         when(free < 0.15, format!("The disk has {:.0} % free space", free * 100.0))
     }),
-    warning("WritesRefused", "Enlarge the disk, or lower `events.retention_hours`.", |window| {
+    check("WritesRefused", "Enlarge the disk, or lower `events.retention_hours`.", |window| {
         let kinds = window.now.sums_by("ironhub_disk_writes_refused", "writes");
         each(kinds, |kind, is_refused| {
             (is_refused > 0.0).then(|| format!("The disk is too full for {kind} writes"))
         })
     }),
-    warning("DiskSlow", "Use a faster disk, or one that nothing else uses.", |window| {
+    check("DiskSlow", "Use a faster disk, or one that nothing else uses.", |window| {
         let seconds = window.write_seconds().unwrap_or_default();
         when(seconds > 0.1, format!("A synced write takes {:.0} ms", seconds * 1000.0))
     })
     .after(60),
-    warning(
+    check(
         "ClockUnconfirmed",
         "Synchronize the clocks of all nodes with a time server.",
         |window| above(window, "ironhub_clock_unconfirmed", 0.0, "The clock may be wrong"),
     )
     .after(60),
-    warning(
+    check(
         "MemoryHigh",
         "Give the node more memory. At its limit it refuses connections.",
         |window| {
@@ -111,7 +111,7 @@ pub(super) const CHECKS: &[Check] = &[
             when(limit > 0.0 && used > 0.9, format!("{:.0} % of the memory is used", used * 100.0))
         },
     ),
-    warning("CertificateExpires", "Replace the files of `tls.cert` and `tls.key`.", |window| {
+    check("CertificateExpires", "Replace the files of `tls.cert` and `tls.key`.", |window| {
         let starts = window.now.sums_by("ironhub_tls_certificate_start_timestamp_seconds", "key");
         let ends = window.now.sums_by("ironhub_tls_certificate_expiry_timestamp_seconds", "key");
         each(ends, |key, end| {
@@ -120,7 +120,7 @@ pub(super) const CHECKS: &[Check] = &[
                 .then(|| format!("The {key} certificate is valid for {} more days", days(left)))
         })
     }),
-    warning(
+    check(
         "AuthorityExpires",
         "Run `ironhub key renew`, and give clients the new ca.pem.",
         |window| {
@@ -135,7 +135,7 @@ pub(super) const CHECKS: &[Check] = &[
             )
         },
     ),
-    warning(
+    check(
         "OldKeyValid",
         "Complete the renewal; `ironhub key list` shows the next step.",
         |window| {
@@ -148,20 +148,20 @@ pub(super) const CHECKS: &[Check] = &[
             )
         },
     ),
-    warning("BackupOld", "Check the job that runs `ironhub backup create`.", |window| {
+    check("BackupOld", "Check the job that runs `ironhub backup create`.", |window| {
         let latest = window.now.sum("ironhub_backups_latest_timestamp_seconds");
         let summary = format!("The newest backup is {} days old", days(age(window, latest)));
         when(latest > 0.0 && age(window, latest) > 2.0 * DAY, summary)
     }),
-    warning("FilesLost", "Start the nodes that are down, or restore a backup.", |window| {
+    check("FilesLost", "Start the nodes that are down, or restore a backup.", |window| {
         above(window, "ironhub_files_lost", 0.0, "Files without an intact copy: {}")
     })
     .after(30),
-    warning("FilesMissing", "Do not stop another node until it has fetched them.", |window| {
+    check("FilesMissing", "Do not stop another node until it has fetched them.", |window| {
         above(window, "ironhub_files_missing", 0.0, "Files that a node has yet to fetch: {}")
     })
     .after(60),
-    warning(
+    check(
         "FilesDamaged",
         "Check the disk. The node fetches intact copies if others have them.",
         |window| {
@@ -169,7 +169,7 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .keep(3600),
-    warning(
+    check(
         "ConnectionsRefused",
         "Raise the limit, or find the client with `ironhub device log`.",
         |window| {
@@ -183,7 +183,7 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .after(30),
-    warning("LoginsRefused", "`ironhub device log` shows the clients and the causes.", |window| {
+    check("LoginsRefused", "`ironhub device log` shows the clients and the causes.", |window| {
         let accepted = window.increases_by("ironhub_connects_total", "protocol");
         each(
             window.increases_by("ironhub_connects_refused_total", "protocol"),
@@ -194,19 +194,14 @@ pub(super) const CHECKS: &[Check] = &[
             },
         )
     }),
-    warning(
-        "TelemetryRefused",
-        "`ironhub device log` shows the devices and the causes.",
-        |window| {
-            let accepted = window.increase("ironhub_d2c_accepted_total");
-            each(window.increases_by("ironhub_d2c_refused_total", "error"), |error, count| {
-                (count / (count + accepted) > 0.01)
-                    .then(|| format!("Messages are refused: `{error}`"))
-            })
-        },
-    )
+    check("TelemetryRefused", "`ironhub device log` shows the devices and the causes.", |window| {
+        let accepted = window.increase("ironhub_d2c_accepted_total");
+        each(window.increases_by("ironhub_d2c_refused_total", "error"), |error, count| {
+            (count / (count + accepted) > 0.01).then(|| format!("Messages are refused: `{error}`"))
+        })
+    })
     .after(70),
-    warning(
+    check(
         "MessagesDropped",
         "Repair the endpoint, and give it a dead-letter endpoint.",
         |window| {
@@ -216,7 +211,7 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .keep(600),
-    warning(
+    check(
         "ProvisioningFailing",
         "`ironhub enrollment log` shows the cause and its fix.",
         |window| {

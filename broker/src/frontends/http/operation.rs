@@ -149,7 +149,6 @@ pub(super) const OBJECT: &[(u16, Content)] = &[(200, Json("Object"))];
 pub(super) const NEW_OR_UPDATED: &[(u16, Content)] =
     &[(200, Json("Object")), (201, Json("Object"))];
 
-/// Creates the entries of the tables.
 /// The owner of the keys in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeysOf {
@@ -159,6 +158,7 @@ pub(super) enum KeysOf {
     Device,
 }
 
+/// Creates the entries of the tables.
 impl Operation {
     pub(super) const fn new(
         method: &'static str,

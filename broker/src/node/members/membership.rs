@@ -39,8 +39,8 @@ pub(crate) struct Membership {
     pub(crate) nodes: BTreeMap<u64, NodeEntry>,
     #[serde(with = "clock_json")]
     pub(crate) clock: ClockHistory,
-    /// The lowest [`COMMANDS_VERSION`] of all nodes. During a rolling upgrade, no node may write a newer command, because a
-    /// replica stops at a command that it does not know.
+    /// The lowest [`COMMANDS_VERSION`] of all nodes. A version that adds a command must not write it before this number
+    /// has risen, because a replica stops at a command that it does not know.
     pub(crate) lowest_version: u32,
     /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
     pub(crate) pins: BTreeMap<u32, (u64, u64)>,

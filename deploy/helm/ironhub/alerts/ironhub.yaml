@@ -122,7 +122,7 @@ groups:
             ) and on (job, instance) (ironhub_partitions_leading > 0 or ironhub_connections_open > 0)
           )
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: The {{ $labels.key }} certificate of {{ $labels.job }} expires in {{ $value | humanizeDuration }}
           description: Devices cannot connect after that.
