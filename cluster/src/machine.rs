@@ -3,21 +3,9 @@
 use std::fmt;
 
 use bytes::Bytes;
+pub use ironhub_ids::{GroupId, NodeId};
 
 use crate::storage::{StateStore, StateTx, StorageError};
-
-/// One Raft group of a hub. Group 0 is the system partition; 1.. are the device partitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct GroupId(pub u32);
-
-/// Id of a node, from 1 to [`NodeId::MAX`]. A node that lost its disk keeps its id.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct NodeId(pub u64);
-
-impl NodeId {
-    /// The largest node id: a [`ReplicaId`] has 32 bits for it.
-    pub const MAX: NodeId = NodeId(u32::MAX as u64);
-}
 
 /// Raft's id for the replica of a group on one node. Ids are never reused: a replica that lost its disk, or was removed
 /// and added again, is a new member that must catch up before it votes.

@@ -134,13 +134,13 @@ class Cluster(HubFiles):
                 if node.get(kind)
             ]
             found += [
-                f"node {machine.number}: partition {one['id']} has leader {one['leader']}, replicas "
+                f"node {machine.number}: partition {one['name']} has leader {one['leader']}, replicas "
                 f"{one['replicas']}, learners {one['learners']}"
                 for one in status["partitions"]
                 if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]
             ]
             found += [
-                f"node {machine.number}: partition {one['id']} is changing its replicas"
+                f"node {machine.number}: partition {one['name']} is changing its replicas"
                 for one in status["partitions"]
                 if one["changing"]
             ]
@@ -174,7 +174,7 @@ class Cluster(HubFiles):
 
     def command(self, *arguments, machine=None, check=True, limit=120):
         """Runs an `ironhub` command with the files of a client and the admin listener of `machine`, by default the leader of
-        partition 0."""
+        the system partition."""
         admin = f"{(machine or self.leader()).address}:9600"
         done = subprocess.run(
             [os.environ["IRONHUB_BIN"], *map(str, arguments)],

@@ -42,7 +42,7 @@ def test_three_nodes_on_one_machine_work_and_log_no_warning(tmp_path):
         )
         until(
             lambda: any(
-                re.search(r"leadership changed leader=\d groups=\d", log.read_text())
+                re.search(r"leadership changed leader=\d partitions=\w", log.read_text())
                 for log in tmp_path.glob("node*.log")
             ),
             "the leader in a log",

@@ -61,7 +61,7 @@ def test_a_trace_continues_on_the_next_leader(tmp_path):
     with Cluster(tmp_path, "--hub-partitions", "1", "--traces-endpoint", endpoint) as cluster:
         cluster.until_balanced()
         former = cluster.leader(1)
-        # This node passes the message on to the leader of the only event partition.
+        # This node passes the message on to the leader of the only device partition.
         send(cluster.device("device"), cluster.follower(partition=1), trace)
         until(lambda: collector.nodes(trace, b"store") == {former.number}, "the span of the stored message")
         former.kill()

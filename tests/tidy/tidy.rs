@@ -29,6 +29,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
         "broker/api/src/",
         &["ironhub_cluster", "ironhub_proto", "tokio", "actix", "std::net", "std::fs"],
     ),
+    ("cluster/ids/src/", &["ironhub_"]),
     ("proto/src/", &["ironhub_"]),
     ("cluster/", &["ironhub_domain", "ironhub_wire", "actix", "ironhub"]),
     ("loadtest/", &["ironhub_", "ironhub"]),
@@ -82,6 +83,9 @@ const ABOVE_PARTS: &[&str] = &[
 
 /// The state of partitions. Only code that runs on their leader may read it.
 const STORE: &[&str] = &["crate::partition", "ironhub_cluster", "ironhub_proto"];
+
+/// This file re-exports the ids that the hub shares with the replication.
+const SHARED_IDS: &str = "broker/domain/src/ids.rs";
 
 /// Only these paths may use protobuf types. All other code uses domain types.
 const PROTOBUF_USERS: &[&str] =
@@ -197,6 +201,9 @@ fn imports(path: &str, code: &str) -> Vec<String> {
         FORBIDDEN.iter().filter(|(place, _)| path.starts_with(place) || path == file_form(place));
     let banned: Vec<&str> = rows.flat_map(|(_, names)| names.iter().copied()).collect();
     for (number, found) in named_paths(path, code) {
+        if path == SHARED_IDS && is_below(&found, "ironhub_ids") {
+            continue;
+        }
         for name in banned.iter().filter(|name| is_below(&found, name)) {
             violations.push(format!(
                 "{path}:{number}: uses `{found}`; this code must not import `{name}`"

@@ -19,7 +19,7 @@ pub mod values;
 pub mod views;
 pub mod wire;
 
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 
 /// A request to the hub.
 pub trait Request: wire::Value + Clone + Send + Sync + 'static {
@@ -54,12 +54,19 @@ pub enum Effect {
 pub enum Place<'a> {
     /// The leader of the partition to which the device belongs.
     Device(&'a DeviceId),
-    /// The leader of this device partition, starting at 0.
-    Partition(u32),
+    /// The leader of this device partition.
+    Partition(PartitionId),
     /// The leader of the system partition.
     Hub,
     /// The node with this id.
-    Node(u64),
+    Node(NodeId),
     /// The node of the caller, which composes the reply from other requests.
     Here,
+}
+
+impl Place<'_> {
+    /// The leader of a partition of either kind.
+    pub fn leader_of(partition: PartitionId) -> Self {
+        if partition == PartitionId::System { Self::Hub } else { Self::Partition(partition) }
+    }
 }

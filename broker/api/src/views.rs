@@ -9,7 +9,7 @@ use ironhub_domain::device::{DeviceIdentity, GroupTag, ModuleIdentity, StoredSes
 use ironhub_domain::device_log::Client;
 use ironhub_domain::edge::ScopePosition;
 use ironhub_domain::event::AuthMethod;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::{DeviceJob, JobId};
 use ironhub_domain::notice::Notice;
 use ironhub_domain::time::UnixMs;
@@ -223,14 +223,20 @@ pub struct RegistryEntries {
 message!(RegistryEntries { 1 entries, 2 last });
 
 /// The position of a scan for targets: the partition, and the last row that was read. It remains valid after a restart.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor {
-    /// The index of the partition, starting at 0.
-    pub partition: u32,
+    /// A device partition.
+    pub partition: PartitionId,
     /// The last row that was read; `None` before the first.
     pub after: Option<RowKey>,
 }
 message!(Cursor { 1 partition, 2 after });
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self { partition: PartitionId::Device(0), after: None }
+    }
+}
 
 /// The position of a row in its partition. Rows are sorted by their keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

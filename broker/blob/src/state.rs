@@ -7,6 +7,7 @@ use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content, StagedBlock,
     Staging,
 };
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::UnixMs;
 
 use crate::error::BlobError;
@@ -37,8 +38,8 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// Stores the lease clock in all partitions with blobs. Nodes delete the files of failed uploads by the stored time.
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>>;
 
-    /// The device partition (0..) of a container.
-    fn partition_of(&self, container: &str) -> u16;
+    /// The device partition of a container.
+    fn partition_of(&self, container: &str) -> PartitionId;
 
     /// A container.
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError>;

@@ -14,6 +14,7 @@ use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRecords, BlobRefusal, Container, ContainerId, Content,
     FileChange, FileId, FileRecord, StagedBlock, Staging, Stamp, apply,
 };
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 
@@ -49,9 +50,9 @@ impl TestNode {
         let free = Arc::new(AtomicU64::new(ROOMY));
         let seen = free.clone();
         let room = (Box::new(move || Ok(seen.load(Ordering::Relaxed))) as _, RESERVE);
-        let nodes = (1..=count).collect();
+        let nodes = (1..=count).map(NodeId).collect();
         let host = Arc::new(TestHost { state: state.clone(), seen: Mutex::default() });
-        let files = Files::open(&dir, room, id, nodes, host).unwrap();
+        let files = Files::open(&dir, room, NodeId(id), nodes, host).unwrap();
         state.links.lock().insert(id, Link::Up(files.clone()));
         Self { dir, files, free, state: state.clone() }
     }
@@ -102,9 +103,9 @@ struct TestHost {
 }
 
 impl FileHost for TestHost {
-    fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+    fn call(&self, node: NodeId, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
         self.state.sent_bytes.fetch_add(request.len() as u64, Ordering::Relaxed);
-        match self.state.links.lock().get(&node).cloned() {
+        match self.state.links.lock().get(&node.0).cloned() {
             Some(Link::Up(files)) => async move { files.answer(request).await }.boxed(),
             Some(Link::Hanging) => std::future::pending().boxed(),
             Some(Link::Down) | None => ready(Err("not connected".into())).boxed(),
@@ -115,7 +116,7 @@ impl FileHost for TestHost {
         true
     }
 
-    fn lease_clock(&self, _: u16) -> Result<Option<UnixMs>, BlobError> {
+    fn lease_clock(&self, _: PartitionId) -> Result<Option<UnixMs>, BlobError> {
         Ok(Some(self.state.records.lock().clock))
     }
 
@@ -190,8 +191,8 @@ impl ReplicatedState for TestState {
         self.apply(BlobCommand::store_clock(stamp)).map(|result| result.map(drop)).boxed()
     }
 
-    fn partition_of(&self, _: &str) -> u16 {
-        0
+    fn partition_of(&self, _: &str) -> PartitionId {
+        PartitionId::Device(0)
     }
 
     fn lease_clock(&self) -> UnixMs {

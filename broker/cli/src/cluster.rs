@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState, NodeStatus, PartitionStatus};
 use ironhub_client::ClientError;
+use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
 
 use super::duration::parse_seconds;
 use super::output::{join_ids, print_json};
@@ -100,7 +101,7 @@ pub struct ReportArgs {
 pub struct NodeIdArgs {
     /// Id of the node
     #[arg(value_name = "N")]
-    pub node: u64,
+    pub node: NodeId,
     /// Source of the status.
     #[command(flatten)]
     pub source: SourceArgs,
@@ -121,12 +122,15 @@ pub struct DrainArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct TransferArgs {
-    /// Id of the partition
-    #[arg(value_name = "P")]
-    pub partition: u32,
+    /// Name of the partition, as in `ironhub cluster status`: system, 0, 1, ...
+    #[arg(long, value_name = "P", required_unless_present = "id", conflicts_with = "id")]
+    pub name: Option<PartitionId>,
+    /// For scripts, instead of --name: the field `id` of the partition in `ironhub cluster status --json`
+    #[arg(value_name = "ID")]
+    pub id: Option<u32>,
     /// Id of the new leader
     #[arg(long, value_name = "N")]
-    pub to: u64,
+    pub to: NodeId,
     /// Source of the status.
     #[command(flatten)]
     pub source: SourceArgs,
@@ -183,8 +187,10 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
 pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
     let PartitionCommand::Transfer(args) = &args.command;
     args.source.check_same_hub().await?;
-    args.source.connection.rest()?.transfer_partition(args.partition, args.to).await?;
-    wait_until(&args.source, |status| status.leader_of(args.partition) == Some(args.to)).await
+    let partition = args.name.unwrap_or(GroupId(args.id.unwrap_or_default()).partition());
+    args.source.connection.rest()?.transfer_partition(partition, args.to).await?;
+    eprintln!("moving partition {partition} to node {}", args.to);
+    wait_until(&args.source, |status| status.leader_of(partition) == Some(args.to)).await
 }
 
 fn refuse(reasons: Vec<String>) -> Result<(), CommandError> {
@@ -241,26 +247,27 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
         problems.push("the node does not belong to a hub yet".into());
     }
     for partition in &status.partitions {
-        let PartitionStatus { id, replicas: voters, learners, .. } = partition;
+        let PartitionStatus { name, replicas: voters, learners, .. } = partition;
         if partition.leader.is_none() {
-            problems.push(format!("partition {id} has no leader, so the hub refuses its devices"));
+            problems
+                .push(format!("partition {name} has no leader, so the hub refuses its devices"));
         }
         let is_complete = match nodes.len() {
             0..=2 => voters.union(learners).count() == nodes.len(),
             _ => voters.len() == 3 && learners.is_empty(),
         };
         if !is_complete {
-            problems.push(format!("partition {id} does not have all its replicas"));
+            problems.push(format!("partition {name} does not have all its replicas"));
         } else if partition.changing {
             // Until the end of the change is on their disks, not every majority could continue after a crash.
-            problems.push(format!("partition {id} is still changing its replicas"));
+            problems.push(format!("partition {name} is still changing its replicas"));
         }
         for node in &partition.failed {
             let problem = "has stopped; the log of the node contains the reason";
-            problems.push(format!("the replica of partition {id} on node {node} {problem}"));
+            problems.push(format!("the replica of partition {name} on node {node} {problem}"));
             if nodes.len() == 1 {
                 let advice = "if its data is damaged, restore the data directory from a backup";
-                problems.push(format!("no other node has a copy of partition {id}: {advice}"));
+                problems.push(format!("no other node has a copy of partition {name}: {advice}"));
             }
         }
     }
@@ -292,7 +299,7 @@ fn node_row(node: &NodeStatus) -> Vec<String> {
 
 fn partition_row(partition: &PartitionStatus) -> Vec<String> {
     vec![
-        partition.id.to_string(),
+        partition.name.to_string(),
         join_ids(partition.leader, ","),
         join_ids(&partition.replicas, ","),
         join_ids(&partition.learners, ","),
@@ -314,13 +321,16 @@ mod tests {
         learners: &[u64],
         behind: &[u64],
     ) -> ClusterStatus {
-        let nodes =
-            (1..).zip(states).map(|(id, &state)| NodeStatus { id, state, ..NodeStatus::default() });
+        let nodes = (1..).map(NodeId).zip(states).map(|(id, &state)| NodeStatus {
+            id,
+            state,
+            ..NodeStatus::default()
+        });
         let [replicas, learners, behind] =
-            [replicas, learners, behind].map(|ids| ids.iter().copied().collect());
+            [replicas, learners, behind].map(|ids| ids.iter().copied().map(NodeId).collect());
         let partition = PartitionStatus {
-            id: 4,
-            leader: Some(1),
+            name: PartitionId::Device(4),
+            leader: Some(NodeId(1)),
             replicas,
             learners,
             behind,
@@ -340,12 +350,12 @@ mod tests {
             "the link from node 1 to node 3 loses large packets; check the MTU of the network";
         for (state, lossy, expected) in [
             (Down, [].into(), &["node 3 is down"][..]),
-            (Down, [3].into(), &["node 3 is down", mtu]),
-            (Up, [3].into(), &[mtu]),
+            (Down, [NodeId(3)].into(), &["node 3 is down", mtu]),
+            (Up, [NodeId(3)].into(), &[mtu]),
             (Up, [].into(), &["node 1 cannot reach node 3"]),
         ] {
             let mut status = status(&[Up, Up, state], &[1, 2, 3], &[], &[]);
-            status.nodes[0].unreachable = [3].into();
+            status.nodes[0].unreachable = [NodeId(3)].into();
             status.nodes[0].loses_large_packets = lossy;
             assert_eq!(problems(&status), expected);
         }
@@ -370,7 +380,7 @@ mod tests {
             assert!(!is_complete(lacking));
         }
         let mut stopped = status(&[Up, Up, Up], &[1, 2, 3], &[], &[]);
-        stopped.partitions[0].failed = [2].into();
+        stopped.partitions[0].failed = [NodeId(2)].into();
         let problems = problems(&stopped);
         assert!(
             matches!(&problems[..], [problem] if problem.contains("partition 4 on node 2")),

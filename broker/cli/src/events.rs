@@ -9,6 +9,7 @@ mod show;
 use std::io::Write;
 
 use clap::Args;
+use ironhub_domain::ids::PartitionId;
 use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
@@ -25,7 +26,7 @@ impl NewEvents {
     /// Returns when the receivers are attached.
     pub(crate) async fn open(hub: &HubConnection) -> Result<Self, CommandError> {
         let mut consumer = Consumer::connect(hub, None).await?;
-        for partition in 0..consumer.partition_count().await? {
+        for partition in PartitionId::devices(consumer.partition_count().await?) {
             consumer.receive(partition, DEFAULT_GROUP, &StartAt::Latest.selector()).await?;
         }
         consumer.wait_until_attached().await?;
@@ -72,9 +73,9 @@ pub struct EventsArgs {
     /// Event log to read, from `ironhub endpoint list` [default: the built-in endpoint, events]
     #[arg(long, value_name = "NAME")]
     pub endpoint: Option<String>,
-    /// Event partition to read, from 0; `ironhub cluster status` counts the same partitions from 1 [default: all]
+    /// Partition to read: 0, 1, ... [default: all]
     #[arg(long, value_name = "N")]
-    pub partition: Option<u32>,
+    pub partition: Option<PartitionId>,
     /// Consumer group
     #[arg(long, value_name = "NAME", default_value = DEFAULT_GROUP)]
     pub consumer_group: String,
@@ -102,7 +103,7 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
     let mut consumer = Consumer::connect(&hub, args.endpoint.as_deref()).await?;
     let partitions = match args.partition {
         Some(one) => vec![one],
-        None => (0..consumer.partition_count().await?).collect(),
+        None => PartitionId::devices(consumer.partition_count().await?).collect(),
     };
     for partition in &partitions {
         consumer.receive(*partition, &args.consumer_group, &args.from.selector()).await?;
@@ -111,8 +112,8 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
     hint(&format!(
         "Reading {} of {} as {}. Press Ctrl-C to stop.",
         match args.partition {
-            Some(partition) => format!("event partition {partition}"),
-            None => format!("{} event partitions", partitions.len()),
+            Some(partition) => format!("partition {partition}"),
+            None => format!("{} partitions", partitions.len()),
         },
         hub.amqps.host,
         args.consumer_group

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand, ValueEnum};
 use ironhub_api::replies::keys::{KeyList, KeyStatus};
 use ironhub_client::{ClientError, RestClient};
+use ironhub_domain::ids::NodeId;
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
@@ -160,7 +161,7 @@ pub struct EndArgs {
 pub struct LockOutArgs {
     /// Ids of the nodes that stay, separated by commas; they must run, and be a majority
     #[arg(long, value_name = "NODES", value_delimiter = ',', required = true)]
-    pub keep: Vec<u64>,
+    pub keep: Vec<NodeId>,
     #[command(flatten)]
     pub list: ListArgs,
 }
@@ -328,7 +329,9 @@ mod tests {
                 "the new one signs; clients at 1 addresses refuse it",
             ),
         ] {
-            let old = needed_by.map(|nodes| OldKey { nodes, ..OldKey::default() });
+            let old = needed_by
+                .map(|nodes| nodes.into_iter().map(NodeId).collect())
+                .map(|nodes| OldKey { nodes, ..OldKey::default() });
             let key = KeyStatus { old, switched, refusals, ..KeyStatus::default() };
             assert_eq!(row(&key)[3], expected, "{key:?}");
         }

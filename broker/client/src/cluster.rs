@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use super::rest::Call;
 use super::{ClientError, RestClient, admin};
@@ -24,25 +25,32 @@ impl RestClient {
     }
 
     /// Moves the leaderships of a node away and keeps them away, or ends that.
-    pub async fn drain(&self, node: u64, draining: bool) -> Result<(), ClientError> {
+    pub async fn drain(&self, node: NodeId, draining: bool) -> Result<(), ClientError> {
         let what = if draining { "drain" } else { "undrain" };
         self.call(Call::new(Method::POST, format!("/cluster/nodes/{node}/{what}"))).await.map(drop)
     }
 
     /// Like [`RestClient::drain`], for a node that is about to stop. Such nodes stop in the order of these calls.
-    pub async fn drain_to_stop(&self, node: u64) -> Result<(), ClientError> {
+    pub async fn drain_to_stop(&self, node: NodeId) -> Result<(), ClientError> {
         let path = format!("/cluster/nodes/{node}/drain?stop=true");
         self.call(Call::new(Method::POST, path)).await.map(drop)
     }
 
     /// Makes a node the leader of a partition.
-    pub async fn transfer_partition(&self, partition: u32, to: u64) -> Result<(), ClientError> {
+    pub async fn transfer_partition(
+        &self,
+        partition: PartitionId,
+        to: NodeId,
+    ) -> Result<(), ClientError> {
         let path = format!("/cluster/partitions/{partition}/transfer/{to}");
         self.call(Call::new(Method::POST, path)).await.map(drop)
     }
 
     /// Compares the replicas of a partition. Takes as long as reading its whole state.
-    pub async fn verify_partition(&self, partition: u32) -> Result<ReplicaComparison, ClientError> {
+    pub async fn verify_partition(
+        &self,
+        partition: PartitionId,
+    ) -> Result<ReplicaComparison, ClientError> {
         let mut call = Call::new(Method::POST, format!("/cluster/partitions/{partition}/verify"));
         call.wait_time = VERIFY_TIME;
         self.fetch(call).await

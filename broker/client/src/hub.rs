@@ -2,6 +2,7 @@
 
 use hyper::Method;
 use ironhub_api::replies::keys::KeyList;
+use ironhub_domain::ids::NodeId;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -63,8 +64,8 @@ impl RestClient {
     }
 
     /// Locks out all nodes except those in `keep`, and replaces the keys that admit nodes. Returns the ids of the former, and all keys.
-    pub async fn lock_out(&self, keep: &[u64]) -> Result<KeyList, ClientError> {
-        let keep: Vec<String> = keep.iter().map(u64::to_string).collect();
+    pub async fn lock_out(&self, keep: &[NodeId]) -> Result<KeyList, ClientError> {
+        let keep: Vec<String> = keep.iter().map(NodeId::to_string).collect();
         let path = format!("/keys/lock-out?keep={}", keep.join(","));
         self.fetch(Call::new(Method::POST, path)).await
     }

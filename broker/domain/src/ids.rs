@@ -1,8 +1,9 @@
-//! Ids of devices and modules.
+//! Ids of devices, modules, nodes and partitions.
 
 use std::fmt;
 use std::sync::Arc;
 
+pub use ironhub_ids::{GroupId, NodeId, PartitionId};
 use uuid::Uuid;
 use uuid::fmt::Hyphenated;
 

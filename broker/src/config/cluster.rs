@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use ironhub_cli::duration::parse_seconds;
+use ironhub_domain::ids::NodeId;
 use serde::Deserialize;
 
 use super::ConfigError;
@@ -22,7 +23,7 @@ const HOST_BYTES_MAX: usize = 253;
 pub struct ClusterArgs {
     /// Id of this node in its cluster, from 1 to 4294967295 [default: 1]
     #[arg(long, env = "IRONHUB_NODE_ID", value_name = "N")]
-    pub node_id: Option<u64>,
+    pub node_id: Option<NodeId>,
 
     /// Host name or IP address of this node, to which the other nodes connect. Required with --join
     #[arg(long, env = "IRONHUB_ADVERTISE", value_name = "HOST")]
@@ -53,7 +54,7 @@ pub struct ClusterArgs {
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClusterFile {
-    pub node_id: Option<u64>,
+    pub node_id: Option<NodeId>,
     pub advertise: Option<String>,
     pub join: Option<Vec<String>>,
     pub join_token_file: Option<PathBuf>,
@@ -66,7 +67,7 @@ pub(super) struct ClusterFile {
 /// The checked settings.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    pub node_id: u64,
+    pub node_id: NodeId,
     /// Host name or IP address that other nodes connect to. `None` if the node is alone.
     pub advertise: Option<String>,
     /// Addresses of other nodes.
@@ -91,8 +92,8 @@ pub(super) fn merge(
     file: ClusterFile,
     listen: Option<String>,
 ) -> Result<ClusterConfig, ConfigError> {
-    let node_id = args.node_id.or(file.node_id).unwrap_or(1);
-    if !(1..=u64::from(u32::MAX)).contains(&node_id) {
+    let node_id = args.node_id.or(file.node_id).unwrap_or(NodeId(1));
+    if !(NodeId(1)..=NodeId::MAX).contains(&node_id) {
         return refuse(format!("cluster.node_id: must be 1 to {}, found {node_id}", u32::MAX));
     }
     let advertise = args.advertise.or(file.advertise);

@@ -1,5 +1,6 @@
 //! The export of traces.
 
+use ironhub_domain::ids::NodeId;
 use ironhub_traces::Collector;
 use serde::Deserialize;
 
@@ -32,7 +33,7 @@ pub(super) struct TraceFile {
 pub(super) fn merge(
     args: TraceArgs,
     file: TraceFile,
-    node: u64,
+    node: NodeId,
 ) -> Result<Option<Collector>, ConfigError> {
     let started_per_second = args.traces_per_second.or(file.per_second).unwrap_or(10);
     if started_per_second > PER_SECOND_MAX {

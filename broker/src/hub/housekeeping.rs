@@ -55,5 +55,5 @@ async fn count_queued(state: Arc<HubState>) {
 
 fn sum_queued(contexts: &[Arc<PartitionContext>]) -> Result<u64, StorageError> {
     let led = contexts.iter().filter(|context| context.partition().has_lead());
-    led.map(|context| records::count_c2d_queued(context.store(), context.partition().group())).sum()
+    led.map(|context| records::count_c2d_queued(context.store(), context.id())).sum()
 }

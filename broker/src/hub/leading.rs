@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::auth::PolicySet;
+use ironhub_domain::ids::PartitionId;
 use tokio::sync::watch;
 
 use super::Environment;
@@ -35,11 +36,11 @@ pub(super) fn start(
 ) {
     let idle = environment.config.passivate_after;
     let patience = environment.config.cluster.isolation;
-    for number in 0..router.partitions() {
+    for partition in leader.device_partitions() {
         let leader = leader.clone();
         actix_rt::spawn(async move {
-            let maintain = || leader.maintain_partition(number, idle, patience);
-            scopes::follow(leader.state(), number + 1, maintain).await;
+            let maintain = || leader.maintain_partition(partition, idle, patience);
+            scopes::follow(leader.state(), partition, maintain).await;
         });
     }
     let environment = environment.clone();
@@ -47,7 +48,7 @@ pub(super) fn start(
     let leader = leader.clone();
     actix_rt::spawn(async move {
         let lead = || lead_system(&environment, &leader, &router, started.clone());
-        scopes::follow(leader.state(), 0, lead).await;
+        scopes::follow(leader.state(), PartitionId::System, lead).await;
     });
 }
 

@@ -111,7 +111,7 @@ impl LinkEntry {
         let workers = server.threads.len() - 1;
         let thread = usize::from(lane.number).checked_sub(1).map_or(0, |index| 1 + index % workers);
         server.threads[thread].clone().spawn_fn(move || {
-            let node = incoming.from.0;
+            let node = incoming.from;
             match incoming.adopt() {
                 Ok(stream) => {
                     actix_rt::spawn(server.leader.clone().serve(
@@ -121,7 +121,9 @@ impl LinkEntry {
                         server.patience,
                     ));
                 }
-                Err(error) => tracing::warn!(node, %error, "failed to accept the link of a node"),
+                Err(error) => {
+                    tracing::warn!(node = node.0, %error, "failed to accept the link of a node")
+                }
             }
         });
     }

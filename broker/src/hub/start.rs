@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::Arbiter;
-use ironhub_cluster::NodeId;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -177,17 +176,17 @@ impl Parts {
         loop {
             let missing = environment.partitions.iter();
             let missing: Vec<_> = missing
-                .filter(|partition| state.links.leaders.get(partition.group().0).is_none())
+                .filter(|partition| state.links.leaders.get(partition.id()).is_none())
                 .collect();
             // A new leader applies the log first, which can take long.
-            let node = Some(NodeId(environment.network.node()));
+            let node = Some(environment.network.node());
             let is_coming =
                 missing.iter().any(|partition| partition.leadership().borrow().leader == node);
             let is_late = began.elapsed() >= GATHER_TIME && !is_coming;
             if self.leader.has_facts() && (missing.is_empty() || is_late) {
-                for partition in missing.iter().map(|partition| partition.group().0) {
+                for partition in missing.iter().map(|partition| partition.id()) {
                     tracing::error!(
-                        partition,
+                        %partition,
                         "the hub starts without this partition: it has no leader"
                     );
                 }

@@ -15,12 +15,11 @@ use ironhub_cluster::log::{LogOptions, SegmentLog};
 use ironhub_cluster::partition::{Node, NodeConfig};
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
-use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::auth::{Authority, PeerCertificate, PolicySet, SymmetricKeys, Verdict};
 use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery};
 use ironhub_domain::event::Event;
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
@@ -96,21 +95,22 @@ impl TestHub {
         let disks = Disks::new();
         Self::start(&disks, HubSettings::default()).await.stop();
         let partition = ironhub_cluster::placement::partition_of(device.as_bytes(), 2);
-        Self::start_without(Some(GroupId(partition + 1)), &disks, HubSettings::default()).await
+        Self::start_without(Some(partition), &disks, HubSettings::default()).await
     }
 
     /// A hub for which one partition has no leader.
     pub async fn start_without(
-        lost: Option<GroupId>,
+        lost: Option<PartitionId>,
         disks: &Disks,
         settings: HubSettings,
     ) -> Self {
         let config = NodeConfig::single(NodeId(1));
-        let mut hub = Self::assemble(lost, disks, settings, config, Wires::default().end(1));
-        for group in (0..=PARTITIONS).filter(|group| lost != Some(GroupId(*group))) {
-            let partition = hub.state.partition(group);
+        let mut hub =
+            Self::assemble(lost, disks, settings, config, Wires::default().end(NodeId(1)));
+        for id in PartitionId::all(PARTITIONS).filter(|id| lost != Some(*id)) {
+            let partition = hub.state.partition(id);
             partition.led().await.unwrap();
-            hub.state.lead(group, partition.led_term());
+            hub.state.lead(id, partition.led_term());
         }
         hub.leader = hub.leader.as_system_leader().unwrap();
         hub.state.load_facts().unwrap();
@@ -119,7 +119,7 @@ impl TestHub {
 
     /// Starts a node that leads nothing yet.
     fn assemble(
-        lost: Option<GroupId>,
+        lost: Option<PartitionId>,
         disks: &Disks,
         settings: HubSettings,
         config: NodeConfig,
@@ -129,14 +129,13 @@ impl TestHub {
         let log = SegmentLog::open(Arc::new(disks.log.clone()), options).unwrap();
         let store: Arc<dyn StateStore> = Arc::new(disks.store.clone());
         let watermarks = Watermarks::new(PARTITIONS);
-        let machine =
-            |group| (GroupId(group), PartitionMachine::new(GroupId(group), watermarks.clone()));
-        let machines = (0..=PARTITIONS).map(machine).collect();
+        let machines = PartitionMachine::create_all(PARTITIONS, &watermarks);
         let node = Node::start(config, Arc::new(log), store.clone(), machines, network.clone());
         let node = Arc::new(node.unwrap());
         let partitions =
-            (0..=PARTITIONS).map(|group| Partition::new(node.partition(GroupId(group))));
-        let store: Arc<dyn StateStore> = GuardedStore::new(store, move |group| lost != Some(group));
+            PartitionId::all(PARTITIONS).map(|id| Partition::new(node.partition(id.group())));
+        let store: Arc<dyn StateStore> =
+            GuardedStore::new(store, move |partition| lost != Some(partition));
         let policies = PolicySet::defaults(|| POLICY_KEY.to_owned());
         let facts = NodeFacts::new(
             HOST.into(),
@@ -166,9 +165,8 @@ impl TestHub {
     pub fn maintain_partitions(&self) -> tokio::task::JoinHandle<()> {
         let leader = self.leader.clone();
         actix_rt::spawn(async move {
-            let maintain =
-                |number| leader.maintain_partition(number, Duration::MAX, Duration::ZERO);
-            futures_util::future::join_all((0..PARTITIONS).map(maintain)).await;
+            let maintain = |id| leader.maintain_partition(id, Duration::MAX, Duration::ZERO);
+            futures_util::future::join_all(leader.device_partitions().map(maintain)).await;
         })
     }
 
@@ -195,9 +193,9 @@ impl TestHub {
     /// Waits until the built-in event log has at least `count` events, and returns all of them.
     pub async fn events(&self, count: usize) -> Vec<Event> {
         let mut readers = Vec::new();
-        for group in (1..=PARTITIONS).map(GroupId) {
-            let log = self.watermarks.subscribe(group, Stream::BUILT_IN).unwrap();
-            readers.push(EventReader::new(self.store.clone(), group, Stream::BUILT_IN, log));
+        for partition in PartitionId::devices(PARTITIONS) {
+            let log = self.watermarks.subscribe(partition, Stream::BUILT_IN).unwrap();
+            readers.push(EventReader::new(self.store.clone(), partition, Stream::BUILT_IN, log));
         }
         while readers.iter().map(|log| log.bounds().next_sequence).sum::<u64>() < count as u64 {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -207,7 +205,7 @@ impl TestHub {
 
     /// The system partition, for changes as other nodes make them.
     pub fn system(&self) -> Partition {
-        Partition::new(self.node.partition(GroupId(0)))
+        Partition::new(self.node.partition(PartitionId::System.group()))
     }
 
     /// Stops the node without notice to its sessions, like a power failure.

@@ -10,7 +10,6 @@ use std::time::Instant;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use ironhub_api::requests::steps::ChangeBlob;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
@@ -18,6 +17,7 @@ use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content, StagedBlock,
     Staging, Stamp,
 };
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
@@ -64,37 +64,32 @@ impl PartitionBlobs {
         now: UnixMs,
     ) -> Result<Arc<Self>, StorageError> {
         let blobs = Self { store: leader.state.shared_store(), leader, clock };
-        for group in blobs.complete_groups() {
-            blobs.clock.advance(records::lease_clock(&*blobs.store, group)?);
+        for partition in blobs.complete_partitions() {
+            blobs.clock.advance(records::lease_clock(&*blobs.store, partition)?);
         }
         blobs.clock.advance(blobs.clock.now().or(Some(now)));
         Ok(Arc::new(blobs))
     }
 
-    fn group(&self, container: &str) -> GroupId {
-        GroupId(u32::from(self.partition_of(container)) + 1)
-    }
-
-    fn groups(&self) -> impl Iterator<Item = GroupId> + use<> {
-        (1..=self.leader.partitions()).map(GroupId)
-    }
-
-    fn complete_groups(&self) -> Vec<GroupId> {
-        self.groups().filter(|group| self.leader.state.partition(group.0).is_complete()).collect()
+    fn complete_partitions(&self) -> Vec<PartitionId> {
+        self.leader
+            .device_partitions()
+            .filter(|partition| self.leader.state.partition(*partition).is_complete())
+            .collect()
     }
 }
 
 impl Leader {
     pub(super) async fn change_blob(
         &self,
-        partition: u32,
+        partition: PartitionId,
         command: BlobCommand,
     ) -> Result<Result<BlobOutcome, BlobRefusal>, HubError> {
         match self.change_partition(partition, &Command::Blob(Box::new(command))).await {
             Ok(Outcome::Blob(outcome)) => Ok(outcome),
             Ok(other) => Err(HubError::Internal(format!("unexpected outcome: {other:?}"))),
             // A node with room takes over, and clients do not retry after `Full`.
-            Err(HubError::StorageFull) if self.state.partition(partition + 1).has_peers() => {
+            Err(HubError::StorageFull) if self.state.partition(partition).has_peers() => {
                 Err(HubError::Busy)
             }
             Err(error) => Err(error),
@@ -107,13 +102,14 @@ impl ReplicatedState for PartitionBlobs {
         &self,
         command: BlobCommand,
     ) -> BoxFuture<'_, Result<Result<BlobOutcome, BlobRefusal>, BlobError>> {
-        let partition = self.partition_of(&command.container.name).into();
+        let partition = self.partition_of(&command.container.name);
         async move { self.leader.call(ChangeBlob { partition, command }).await.map_err(of_proposal) }
             .boxed()
     }
 
     fn catch_up<'c>(&'c self, name: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
-        async move { self.leader.catch_up(self.group(name).0).await.map_err(of_proposal) }.boxed()
+        async move { self.leader.catch_up(self.partition_of(name)).await.map_err(of_proposal) }
+            .boxed()
     }
 
     fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>> {
@@ -145,18 +141,18 @@ impl ReplicatedState for PartitionBlobs {
         .boxed()
     }
 
-    fn partition_of(&self, container: &str) -> u16 {
-        partition_of_container(container, self.leader.partitions())
+    fn partition_of(&self, container: &str) -> PartitionId {
+        partition_of(container.as_bytes(), self.leader.partition_count())
     }
 
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError> {
-        records::blob_container(&*self.store, self.group(name), name).map_err(of_storage)
+        records::blob_container(&*self.store, self.partition_of(name), name).map_err(of_storage)
     }
 
     fn containers(&self) -> Result<Vec<Container>, BlobError> {
         let mut all = Vec::new();
-        for group in self.groups() {
-            let found = records::blob_containers(&*self.store, group);
+        for partition in self.leader.device_partitions() {
+            let found = records::blob_containers(&*self.store, partition);
             all.extend(found.map_err(of_storage)?);
         }
         all.sort_unstable_by(|a, b| a.id.cmp(&b.id));
@@ -165,16 +161,16 @@ impl ReplicatedState for PartitionBlobs {
 
     fn deleted_containers(&self) -> Result<Vec<ContainerId>, BlobError> {
         let mut all = Vec::new();
-        for group in self.complete_groups() {
-            let found = records::deleted_blob_containers(&*self.store, group);
+        for partition in self.complete_partitions() {
+            let found = records::deleted_blob_containers(&*self.store, partition);
             all.extend(found.map_err(of_storage)?);
         }
         Ok(all)
     }
 
     fn blob(&self, container: &ContainerId, name: &str) -> Result<Option<Blob>, BlobError> {
-        let group = self.group(&container.name);
-        records::blob(&*self.store, group, container, name).map_err(of_storage)
+        let partition = self.partition_of(&container.name);
+        records::blob(&*self.store, partition, container, name).map_err(of_storage)
     }
 
     fn content(
@@ -182,8 +178,8 @@ impl ReplicatedState for PartitionBlobs {
         container: &ContainerId,
         name: &str,
     ) -> Result<Option<(Blob, Content)>, BlobError> {
-        let group = self.group(&container.name);
-        records::blob_with_content(&*self.store, group, container, name).map_err(of_storage)
+        let partition = self.partition_of(&container.name);
+        records::blob_with_content(&*self.store, partition, container, name).map_err(of_storage)
     }
 
     fn visit_blobs(
@@ -192,8 +188,8 @@ impl ReplicatedState for PartitionBlobs {
         from: &str,
         visit: Visit<'_, Blob>,
     ) -> Result<(), BlobError> {
-        let group = self.group(&container.name);
-        records::visit_blobs(&*self.store, group, container, from, visit).map_err(of_storage)
+        let partition = self.partition_of(&container.name);
+        records::visit_blobs(&*self.store, partition, container, from, visit).map_err(of_storage)
     }
 
     fn visit_stagings(
@@ -202,8 +198,8 @@ impl ReplicatedState for PartitionBlobs {
         from: &str,
         visit: Visit<'_, Staging>,
     ) -> Result<(), BlobError> {
-        let group = self.group(&container.name);
-        records::visit_stagings(&*self.store, group, container, from, visit).map_err(of_storage)
+        let partition = self.partition_of(&container.name);
+        records::visit_stagings(&*self.store, partition, container, from, visit).map_err(of_storage)
     }
 
     fn block(
@@ -212,20 +208,14 @@ impl ReplicatedState for PartitionBlobs {
         name: &str,
         id: &[u8],
     ) -> Result<Option<StagedBlock>, BlobError> {
-        let group = self.group(&container.name);
-        records::staged_block(&*self.store, group, container, name, id).map_err(of_storage)
+        let partition = self.partition_of(&container.name);
+        records::staged_block(&*self.store, partition, container, name, id).map_err(of_storage)
     }
 
     fn blocks(&self, container: &ContainerId, name: &str) -> Result<Vec<StagedBlock>, BlobError> {
-        let group = self.group(&container.name);
-        records::staged_blocks(&*self.store, group, container, name).map_err(of_storage)
+        let partition = self.partition_of(&container.name);
+        records::staged_blocks(&*self.store, partition, container, name).map_err(of_storage)
     }
-}
-
-/// The device partition (0..) of a container, in a hub with this number of device partitions.
-pub(crate) fn partition_of_container(container: &str, partitions: u32) -> u16 {
-    // A hub has far fewer than 65,536 partitions.
-    partition_of(container.as_bytes(), partitions) as u16
 }
 
 fn internal(error: impl std::fmt::Display) -> BlobError {

@@ -29,7 +29,7 @@ use futures_util::TryFutureExt;
 use ironhub_api::Request;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, PolicySet};
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome};
 
 use crate::config::LiveSettings;
@@ -105,7 +105,7 @@ impl Leader {
     /// Changes a device partition that this node leads.
     async fn change_partition(
         &self,
-        partition: u32,
+        partition: PartitionId,
         command: &Command,
     ) -> Result<Outcome, HubError> {
         self.state.directory_at(partition)?.context().partition().change(command).await
@@ -114,7 +114,7 @@ impl Leader {
     /// Sends a request to each node.
     pub(crate) async fn call_nodes<R: Request>(
         &self,
-        request: impl Fn(u64) -> R,
+        request: impl Fn(NodeId) -> R,
     ) -> NodeReplies<R::Reply>
     where
         Self: Answer<R>,
@@ -147,8 +147,12 @@ impl Leader {
     }
 
     /// The number of device partitions.
-    pub(crate) fn partitions(&self) -> u32 {
+    pub(crate) fn partition_count(&self) -> u32 {
         self.facts().partitions
+    }
+
+    pub(crate) fn device_partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        PartitionId::devices(self.partition_count())
     }
 
     /// Whether the node is shutting down. Sessions are then closed, so failed calls are not the fault of devices.

@@ -5,17 +5,18 @@ use std::fmt::Display;
 
 use futures_util::future::join_all;
 use ironhub_api::replies::MissingNode;
+use ironhub_domain::ids::NodeId;
 
 /// Each node that was asked is in exactly one of the two fields.
 pub(crate) struct NodeReplies<T> {
-    pub(crate) replies: BTreeMap<u64, T>,
+    pub(crate) replies: BTreeMap<NodeId, T>,
     pub(crate) missing: Vec<MissingNode>,
 }
 
 /// Asks the nodes at the same time, and waits for all of them.
 pub(crate) async fn ask_all<T, E: Display, F: Future<Output = Result<T, E>>>(
-    nodes: Vec<u64>,
-    ask: impl Fn(u64) -> F,
+    nodes: Vec<NodeId>,
+    ask: impl Fn(NodeId) -> F,
 ) -> NodeReplies<T> {
     let results = join_all(nodes.clone().into_iter().map(ask)).await;
     let mut all = NodeReplies { replies: BTreeMap::new(), missing: Vec::new() };

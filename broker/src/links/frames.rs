@@ -7,7 +7,7 @@ use ironhub_api::session::{
 };
 use ironhub_api::{choice, message};
 use ironhub_domain::HubError;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, PartitionId};
 
 /// One of the links to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,8 +27,8 @@ impl Lane {
     }
 
     /// Whether the requests of a partition use this lane.
-    pub(crate) fn carries(self, group: u32) -> bool {
-        let lane = group.checked_sub(1).map_or(0, |index| 1 + index % u32::from(self.count - 1));
+    pub(crate) fn carries(self, partition: PartitionId) -> bool {
+        let lane = partition.number().map_or(0, |number| 1 + number % u32::from(self.count - 1));
         lane == u32::from(self.number)
     }
 }
@@ -75,7 +75,7 @@ pub(crate) enum ToLeader {
     /// Controls of a session. With `end`, its number becomes invalid.
     Control { session: u64, control: Control },
     /// The node has attached all its sessions of a partition. It has no others.
-    Resumed { group: u32, term: u64 },
+    Resumed { partition: PartitionId, term: u64 },
 }
 
 choice!(ToLeader {
@@ -84,13 +84,13 @@ choice!(ToLeader {
     3 Attach { 1 number, 2 term, 3 request },
     4 Request { 1 session, 2 number, 3 request },
     5 Control { 1 session, 2 control },
-    6 Resumed { 1 group, 2 term }
+    6 Resumed { 1 partition, 2 term }
 });
 
 /// A frame of the node that has accepted the link.
 pub(crate) enum ToCaller {
     /// The node leads a partition in this term, or no longer leads it.
-    Leads { group: u32, term: Option<u64> },
+    Leads { partition: PartitionId, term: Option<u64> },
     /// An encoded `Result`, or `None` if the node has not begun to work on the call.
     Reply { number: u64, reply: Option<Bytes> },
     /// The reply to a request of a session.
@@ -100,7 +100,7 @@ pub(crate) enum ToCaller {
 }
 
 choice!(ToCaller {
-    1 Leads { 1 group, 2 term },
+    1 Leads { 1 partition, 2 term },
     2 Reply { 1 number, 2 reply },
     3 SessionReply { 1 session, 2 number, 3 reply },
     4 Event { 1 session, 2 event }
@@ -112,12 +112,14 @@ mod tests {
 
     #[test]
     fn each_partition_has_exactly_one_lane() {
-        for (count, group) in (2..6).flat_map(|count| (0..40).map(move |group| (count, group))) {
+        for (count, partition) in
+            (2..6).flat_map(|count| PartitionId::all(39).map(move |partition| (count, partition)))
+        {
             let lanes =
                 (0..count).map(|number| Lane::from_label(Lane { number, count }.to_label()));
-            let lanes: Vec<Lane> = lanes.filter(|lane| lane.carries(group)).collect();
+            let lanes: Vec<Lane> = lanes.filter(|lane| lane.carries(partition)).collect();
             assert_eq!(lanes.len(), 1);
-            assert_eq!(lanes[0].number == 0, group == 0);
+            assert_eq!(lanes[0].number == 0, partition == PartitionId::System);
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_domain::ids::PartitionId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -31,19 +32,25 @@ impl PartialEq for Target {
 
 /// For each partition: its leader, or the time at which this node lost contact with the last one.
 pub(crate) struct Leaders {
-    groups: Vec<watch::Sender<Result<Target, Instant>>>,
+    partitions: Vec<watch::Sender<Result<Target, Instant>>>,
     changes: watch::Sender<()>,
 }
 
 impl Leaders {
-    pub(super) fn new(groups: usize) -> Self {
-        let groups = (0..groups).map(|_| watch::Sender::new(Err(Instant::now()))).collect();
-        Self { groups, changes: watch::Sender::default() }
+    pub(super) fn new(count: u32) -> Self {
+        let partitions =
+            PartitionId::all(count).map(|_| watch::Sender::new(Err(Instant::now()))).collect();
+        Self { partitions, changes: watch::Sender::default() }
     }
 
     /// Notes that the node behind `link` leads a partition in `term`, or no longer leads it.
-    pub(crate) fn announce(&self, group: u32, term: Option<u64>, link: Option<&Arc<Link>>) {
-        let Some(entry) = self.groups.get(group as usize) else { return };
+    pub(crate) fn announce(
+        &self,
+        partition: PartitionId,
+        term: Option<u64>,
+        link: Option<&Arc<Link>>,
+    ) {
+        let Some(entry) = self.partitions.get(partition.index()) else { return };
         let has_changed = entry.send_if_modified(|known| {
             *known = match (term, &*known) {
                 // A former leader may not know yet that it was replaced.
@@ -61,11 +68,12 @@ impl Leaders {
 
     /// Forgets the leaders behind a link that has ended.
     pub(super) fn withdraw(&self, link: &Arc<Link>) {
-        (0..self.groups.len() as u32).for_each(|group| self.announce(group, None, Some(link)));
+        let all = PartitionId::all(u32::MAX).take(self.partitions.len());
+        all.for_each(|partition| self.announce(partition, None, Some(link)));
     }
 
-    pub(crate) fn get(&self, group: u32) -> Option<Target> {
-        self.groups.get(group as usize)?.borrow().clone().ok()
+    pub(crate) fn get(&self, partition: PartitionId) -> Option<Target> {
+        self.partitions.get(partition.index())?.borrow().clone().ok()
     }
 
     /// Notifies the receiver when the leader of any partition changes.
@@ -74,8 +82,8 @@ impl Leaders {
     }
 
     /// Waits until a partition has a leader. Returns `None` if it has had none for `patience`, also before this call.
-    pub(crate) async fn find(&self, group: u32, patience: Duration) -> Option<Target> {
-        let mut entry = self.groups.get(group as usize)?.subscribe();
+    pub(crate) async fn find(&self, partition: PartitionId, patience: Duration) -> Option<Target> {
+        let mut entry = self.partitions.get(partition.index())?.subscribe();
         loop {
             let since = match &*entry.borrow_and_update() {
                 Ok(target) => return Some(target.clone()),
@@ -86,15 +94,24 @@ impl Leaders {
     }
 
     /// Waits until the leader of a partition, or its absence, meets a condition.
-    pub(crate) async fn wait_for(&self, group: u32, condition: impl Fn(Option<&Target>) -> bool) {
-        let mut entry = self.groups[group as usize].subscribe();
+    pub(crate) async fn wait_for(
+        &self,
+        partition: PartitionId,
+        condition: impl Fn(Option<&Target>) -> bool,
+    ) {
+        let mut entry = self.partitions[partition.index()].subscribe();
         // Cannot fail, because this table has the sender.
         let _ = entry.wait_for(|entry| condition(entry.as_ref().ok())).await;
     }
 
     /// Returns when a partition has had another leader than `former` for `grace`. Until then, `former` may still answer.
-    pub(crate) async fn wait_for_successor(&self, group: u32, former: &Target, grace: Duration) {
-        self.wait_for(group, |target| target.is_some_and(|target| target != former)).await;
+    pub(crate) async fn wait_for_successor(
+        &self,
+        partition: PartitionId,
+        former: &Target,
+        grace: Duration,
+    ) {
+        self.wait_for(partition, |target| target.is_some_and(|target| target != former)).await;
         tokio::time::sleep(grace).await;
     }
 }
@@ -105,16 +122,16 @@ mod tests {
 
     #[test]
     fn the_newest_term_wins_and_only_its_link_withdraws_it() {
-        let leaders = Leaders::new(1);
+        let leaders = Leaders::new(0);
         let [old, new] = [(); 2].map(|()| Arc::new(Link::default()));
         let expected = Some(Target { term: 5, link: Some(new.clone()) });
-        leaders.announce(0, Some(4), Some(&old));
-        leaders.announce(0, Some(5), Some(&new));
-        leaders.announce(0, Some(4), None);
-        leaders.announce(0, None, None);
+        leaders.announce(PartitionId::System, Some(4), Some(&old));
+        leaders.announce(PartitionId::System, Some(5), Some(&new));
+        leaders.announce(PartitionId::System, Some(4), None);
+        leaders.announce(PartitionId::System, None, None);
         leaders.withdraw(&old);
-        assert!(leaders.get(0) == expected);
+        assert!(leaders.get(PartitionId::System) == expected);
         leaders.withdraw(&new);
-        assert!(leaders.get(0).is_none());
+        assert!(leaders.get(PartitionId::System).is_none());
     }
 }

@@ -24,6 +24,7 @@ use futures_util::future::BoxFuture;
 use ironhub_api::session::{SessionEvent, SessionReply};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::LockToken;
+use ironhub_domain::ids::NodeId;
 pub(crate) use ironhub_peer::Stream;
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -43,16 +44,16 @@ const WAITING_BYTES_MIN: usize = 64 << 20;
 /// The other nodes of the hub.
 pub(crate) trait Network: Send + Sync + 'static {
     /// The id of this node.
-    fn node(&self) -> u64;
+    fn node(&self) -> NodeId;
 
     /// The other nodes that serve clients, running or not. Empty while one node leads all partitions.
-    fn others(&self) -> Arc<Vec<u64>>;
+    fn others(&self) -> Arc<Vec<NodeId>>;
 
     /// Whether a node answers.
-    fn is_connected(&self, node: u64) -> bool;
+    fn is_connected(&self, node: NodeId) -> bool;
 
     /// Opens a connection, which the other node receives together with `label`.
-    fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>>;
+    fn open(&self, node: NodeId, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>>;
 }
 
 /// A session, as the actor of its device sees it. Called from any thread, so it must not block.
@@ -82,9 +83,9 @@ pub(crate) struct Links {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) leaders: Leaders,
     /// The open links of lane 0.
-    nodes: Mutex<BTreeMap<u64, Arc<Link>>>,
+    nodes: Mutex<BTreeMap<NodeId, Arc<Link>>>,
     /// The newest link that each other node has opened, by node and lane.
-    served: Mutex<BTreeMap<(u64, u16), Arc<Outbox>>>,
+    served: Mutex<BTreeMap<(NodeId, u16), Arc<Outbox>>>,
     is_closed: AtomicBool,
     /// Most bytes that wait for a link.
     waiting_bytes_max: AtomicUsize,
@@ -92,13 +93,13 @@ pub(crate) struct Links {
 
 impl Links {
     /// All nodes of the hub, beginning with this one.
-    pub(crate) fn nodes(&self) -> Vec<u64> {
+    pub(crate) fn nodes(&self) -> Vec<NodeId> {
         [&[self.network.node()], &self.network.others()[..]].concat()
     }
 
-    /// `groups` includes the system partition.
-    pub(crate) fn new(network: Arc<dyn Network>, groups: usize) -> Arc<Self> {
-        let leaders = Leaders::new(groups);
+    /// `partitions` is the number of device partitions.
+    pub(crate) fn new(network: Arc<dyn Network>, partitions: u32) -> Arc<Self> {
+        let leaders = Leaders::new(partitions);
         Arc::new(Self {
             network,
             leaders,
@@ -126,17 +127,17 @@ impl Links {
     }
 
     /// The link for requests to a node, if it is open.
-    pub(crate) fn to(&self, node: u64) -> Option<Arc<Link>> {
+    pub(crate) fn to(&self, node: NodeId) -> Option<Arc<Link>> {
         self.nodes.lock().get(&node).cloned()
     }
 
     /// Whether a link with this node, in either direction, may stay open.
-    pub(crate) fn is_usable(&self, node: u64) -> bool {
+    pub(crate) fn is_usable(&self, node: NodeId) -> bool {
         !self.is_closed.load(Ordering::Relaxed) && self.network.is_connected(node)
     }
 
     /// Returns the outbox for a link that another node has opened, and ends the link that it replaces.
-    pub(crate) fn accept(&self, node: u64, lane: Lane) -> Arc<Outbox> {
+    pub(crate) fn accept(&self, node: NodeId, lane: Lane) -> Arc<Outbox> {
         let outbox = Arc::new(self.create_outbox());
         if let Some(former) = self.served.lock().insert((node, lane.number), outbox.clone()) {
             former.close();
@@ -163,26 +164,28 @@ impl Links {
         }
     }
 
-    async fn keep_open(self: Arc<Self>, node: u64, lane: Lane) {
+    async fn keep_open(self: Arc<Self>, node: NodeId, lane: Lane) {
         while !self.is_closed.load(Ordering::Relaxed) {
             if self.is_usable(node) && self.network.others().contains(&node) {
                 let ended = match self.network.open(node, lane.to_label()).await {
                     Ok(stream) => self.run(node, lane, stream).await,
                     Err(error) => error,
                 };
-                tracing::debug!(node, lane = lane.number, error = %ended, "no link to a node");
+                tracing::debug!(node = node.0, lane = lane.number, error = %ended, "no link to a node");
             }
             sleep(CONNECT_EVERY).await;
         }
     }
 
-    async fn run(&self, node: u64, lane: Lane, stream: Box<dyn Stream>) -> io::Error {
+    async fn run(&self, node: NodeId, lane: Lane, stream: Box<dyn Stream>) -> io::Error {
         let link = Arc::new(Link::new(self.create_outbox()));
         if lane.number == 0 {
             self.nodes.lock().insert(node, link.clone());
         }
         let receive = |frame| match frame {
-            ToCaller::Leads { group, term } => self.leaders.announce(group, term, Some(&link)),
+            ToCaller::Leads { partition, term } => {
+                self.leaders.announce(partition, term, Some(&link))
+            }
             frame => link.receive(frame),
         };
         let ended = exchange(stream, link.outbox(), || self.is_usable(node), receive).await;

@@ -2,6 +2,7 @@
 
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState, NodeStatus};
 use ironhub_cluster::partition::GroupStatus;
+use ironhub_domain::ids::PartitionId;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
 /// Replicas on this node.
@@ -42,7 +43,7 @@ pub(crate) fn count_difference() {
 }
 
 /// Updates the metrics from the status of all replicas on this node, and the status of the cluster.
-pub(crate) fn sample(replicas: &[(u32, GroupStatus)], cluster: &ClusterStatus) {
+pub(crate) fn sample(replicas: &[(PartitionId, GroupStatus)], cluster: &ClusterStatus) {
     let mut count = 0;
     let mut leading = 0;
     let mut leaderless = 0;

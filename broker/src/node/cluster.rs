@@ -11,11 +11,11 @@ use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_api::replies::Json;
 use ironhub_api::replies::cluster::ClusterStatus;
 use ironhub_api::wire;
-use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::ReplicaState;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_peer::Peers;
 use metrics_exporter_prometheus::PrometheusHandle;
 
@@ -77,7 +77,7 @@ impl Cluster {
         store: Arc<dyn StateStore>,
         metrics: PrometheusHandle,
     ) -> anyhow::Result<Self> {
-        let node = NodeId(node_file.node_id);
+        let node = node_file.node_id;
         let keys = Arc::new(Keyring::open(config.data_dir.clone(), store.clone())?);
         let replicas = Arc::new(Replicas::new(node, node_file.partitions, store));
         let neighbors = Arc::new(Neighbors::new(node));
@@ -89,7 +89,7 @@ impl Cluster {
         )?;
         let status = Arc::<ArcSwap<_>>::default();
         let nodes: BTreeSet<_> = members.known_members()?.nodes.into_keys().chain([node]).collect();
-        let ids = nodes.iter().map(|node| node.0).collect();
+        let ids = nodes.iter().copied().collect();
         let files = files::open(&config, ids, replicas.clone(), neighbors.clone(), status.clone())
             .context("opening the files of blobs")?;
         let mut hub = HubHandles::default();
@@ -179,16 +179,16 @@ impl Cluster {
     ) -> Result<NodeReplies<C::Reply>, HubError> {
         let nodes = match self.members.load().map_err(internal_error)? {
             Some((membership, _)) => membership.nodes.into_keys().collect(),
-            None => vec![self.node().0],
+            None => vec![self.node()],
         };
-        Ok(ask_all(nodes, |node| self.call(NodeId(node), call.clone())).await)
+        Ok(ask_all(nodes, |node| self.call(node, call.clone())).await)
     }
 
     /// The nodes that do not run, or do not know the newest authority of the nodes.
-    pub(super) async fn outdated_nodes(&self) -> Result<Vec<u64>, HubError> {
+    pub(super) async fn outdated_nodes(&self) -> Result<Vec<NodeId>, HubError> {
         let NodeReplies { mut replies, missing } = self.call_all(GetReport {}).await?;
         replies.retain(|_, report| report.authority != self.keys.authority_id());
-        let nodes: BTreeSet<u64> =
+        let nodes: BTreeSet<NodeId> =
             replies.into_keys().chain(missing.iter().map(|missing| missing.node)).collect();
         Ok(Vec::from_iter(nodes))
     }
@@ -250,7 +250,7 @@ impl Cluster {
             starting: statuses.is_empty(),
             replicas: statuses
                 .iter()
-                .filter_map(|(group, status)| report_replica(*group, status))
+                .filter_map(|(partition, status)| report_replica(*partition, status))
                 .collect(),
             authority: self.keys.authority_id(),
             clock: clock.time.0,
@@ -265,10 +265,10 @@ impl Cluster {
                 || self.hub.condition.disk.check_telemetry().is_err(),
             reachable: self.neighbors.list_steady(true),
             unreachable: self.neighbors.list_steady(false),
-            loses_large_packets: lossy.into_iter().map(|node| node.0).collect(),
+            loses_large_packets: lossy,
             leads: statuses
                 .iter()
-                .filter_map(|(group, replica)| status::report_lead(*group, replica))
+                .filter_map(|(partition, replica)| status::report_lead(*partition, replica))
                 .collect(),
             lease_clock: self.hub.lease_clock.now().map(|time| time.0),
         }
@@ -280,15 +280,15 @@ impl Cluster {
     }
 
     /// The conditions of all nodes that answer. The others count as down.
-    pub(super) async fn reports(&self, membership: &Membership) -> BTreeMap<u64, Report> {
+    pub(super) async fn reports(&self, membership: &Membership) -> BTreeMap<NodeId, Report> {
         let nodes = membership.nodes.keys().copied().collect();
-        ask_all(nodes, |node| self.call(NodeId(node), GetReport {})).await.replies
+        ask_all(nodes, |node| self.call(node, GetReport {})).await.replies
     }
 }
 
-fn report_replica(group: u32, status: &GroupStatus) -> Option<ReplicaReport> {
+fn report_replica(partition: PartitionId, status: &GroupStatus) -> Option<ReplicaReport> {
     ReplicaState::of(status).map(|replica| ReplicaReport {
-        group,
+        partition,
         replica: replica.id.0,
         failed: status.failure.is_some() || status.damaged,
         damaged: replica.is_damaged,

@@ -28,7 +28,7 @@ impl NodeDuties for Duties {
             match cluster.members().load()? {
                 None => {
                     let (address, zone) = self.place.clone();
-                    let founded = Membership::of_founder(cluster.node().0, address, zone);
+                    let founded = Membership::of_founder(cluster.node(), address, zone);
                     cluster.members().save(&founded, None).await?;
                 }
                 // This node may have missed a change while it did not lead.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::FLUSH_BYTES;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
+use ironhub_domain::ids::PartitionId;
 use ironhub_peer::{ClusterPort, Identity, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
@@ -149,12 +149,12 @@ fn start_replicas(
     }
 }
 
-/// Without partition 0, no leader reports the state of the cluster, so the only node does it.
+/// Without the system partition, no leader reports the state of the cluster, so the only node does it.
 fn report_lost_data(cluster: &Cluster, (address, zone): &(String, String)) {
     let statuses = cluster.replicas().statuses();
     if status::report_lost_data(&statuses) {
-        let nodes = Membership::of_founder(cluster.node().0, address.clone(), zone.clone());
-        let reports = BTreeMap::from([(cluster.node().0, cluster.report())]);
+        let nodes = Membership::of_founder(cluster.node(), address.clone(), zone.clone());
+        let reports = BTreeMap::from([(cluster.node(), cluster.report())]);
         cluster.set_status(status::cluster(false, &nodes, &reports, &statuses));
     }
 }
@@ -187,8 +187,9 @@ fn create_runner(
     place: (String, String),
 ) -> anyhow::Result<Runner> {
     let partitions = cluster.replicas().partitions();
-    let is_complete =
-        move |group: GroupId| partitions.get(group.0 as usize).is_some_and(Partition::is_complete);
+    let is_complete = move |partition: PartitionId| {
+        partitions.get(partition.index()).is_some_and(Partition::is_complete)
+    };
     let environment = Environment {
         addresses: listeners.addresses()?,
         config,

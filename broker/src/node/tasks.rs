@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ironhub_api::replies::cluster::ClusterStatus;
-use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_domain::HubError;
 use ironhub_domain::clock_history::ClockHistory;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::{Members, NodeName};
 use tokio::sync::watch;
@@ -175,9 +175,9 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
 }
 
 /// Asks all nodes for their condition, and passes it on to the parts of this node.
-async fn collect_reports(cluster: &Cluster, membership: &Membership) -> BTreeMap<u64, Report> {
+async fn collect_reports(cluster: &Cluster, membership: &Membership) -> BTreeMap<NodeId, Report> {
     let reports = cluster.reports(membership).await;
-    let others = reports.iter().filter(|(node, _)| **node != cluster.node().0);
+    let others = reports.iter().filter(|(node, _)| **node != cluster.node());
     cluster.files().set_rooms(others.map(|(node, report)| (*node, report.file_room)).collect());
     cluster
         .hub()
@@ -208,7 +208,7 @@ async fn maintain(cluster: &Cluster, balancer: &mut Balancer) -> Option<ClusterS
 async fn follow_versions(
     cluster: &Cluster,
     membership: &Membership,
-    reports: &BTreeMap<u64, Report>,
+    reports: &BTreeMap<NodeId, Report>,
 ) {
     let lowest = membership.find_lowest_version(|node| Some(reports.get(&node)?.commands_version));
     if lowest == membership.lowest_version {
@@ -225,7 +225,7 @@ async fn follow_versions(
     }
 }
 
-fn follow_clocks(membership: &Membership, reports: &BTreeMap<u64, Report>) {
+fn follow_clocks(membership: &Membership, reports: &BTreeMap<NodeId, Report>) {
     let clocks = reports.values().map(|report| NodeClock {
         time: UnixMs(report.clock),
         is_synchronized: report.has_synchronized_clock,
@@ -240,8 +240,8 @@ fn follow_clocks(membership: &Membership, reports: &BTreeMap<u64, Report>) {
 async fn reconcile(
     cluster: &Cluster,
     membership: &Membership,
-    reports: &BTreeMap<u64, Report>,
-    partitions: &[(u32, GroupStatus)],
+    reports: &BTreeMap<NodeId, Report>,
+    partitions: &[(PartitionId, GroupStatus)],
 ) {
     if let Err(error) = placement::reconcile(cluster, membership, reports, partitions).await {
         tracing::warn!(%error, "the replicas cannot be changed, will try again");

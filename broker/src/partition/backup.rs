@@ -5,13 +5,12 @@ use std::ops::ControlFlow;
 
 use ironhub_api::records::Record;
 use ironhub_api::wire;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, Change, StateView, StorageError};
 use ironhub_domain::blob::{Blob, FileId, FileRecord};
 use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::document::{Document, DocumentKind};
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::partition::{EventLog, RestoreTime, Stream};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
@@ -35,13 +34,13 @@ pub(crate) struct Totals {
 /// Counts the devices, events and large blobs of a hub with this number of device partitions.
 pub(crate) fn measure(view: &dyn StateView, partitions: u32) -> Result<Totals, StorageError> {
     let mut totals = Totals::default();
-    for group in (1..=partitions).map(GroupId) {
-        totals.devices += view.read(&keys::counts(group))?.unwrap_or_default().devices;
-        for log in read_event_logs(view, group)?.into_values() {
+    for partition in PartitionId::devices(partitions) {
+        totals.devices += view.read(&keys::counts(partition))?.unwrap_or_default().devices;
+        for log in read_event_logs(view, partition)?.into_values() {
             totals.events += log.count_from(0);
             totals.event_bytes += log.bytes();
         }
-        view.try_scan(&keys::blobs::all_blobs(group), |_, value| {
+        view.try_scan(&keys::blobs::all_blobs(partition), |_, value| {
             let blob: Blob = decode(value)?;
             if !blob.is_small() {
                 totals.large_blobs += 1;
@@ -56,24 +55,25 @@ pub(crate) fn measure(view: &dyn StateView, partitions: u32) -> Result<Totals, S
 /// Returns the files of a [shard](FileId::shard) in a partition.
 pub(crate) fn read_files(
     view: &dyn StateView,
-    group: GroupId,
+    partition: PartitionId,
     shard: u8,
 ) -> Result<Vec<(FileId, FileRecord)>, StorageError> {
-    view.list(&keys::blobs::files(group, shard), usize::MAX, |key, value| {
+    view.list(&keys::blobs::files(partition, shard), usize::MAX, |key, value| {
         Ok(keys::blobs::file_id(key).zip(Some(decode(value)?)))
     })
 }
 
 /// The first key of a partition and the key after its last one, in both areas. The rows of the replication engine are
 /// outside of this range.
-pub(crate) fn key_range(group: GroupId) -> (Vec<u8>, Vec<u8>) {
-    keys::all(group)
+pub(crate) fn key_range(partition: PartitionId) -> (Vec<u8>, Vec<u8>) {
+    keys::all(partition)
 }
 
 /// Whether a key is in the [`key_range`] of a partition of the hub.
 pub(crate) fn is_key_of_hub(key: &[u8], partitions: u32) -> bool {
-    let Some(group) = key.first_chunk().copied().map(u32::from_be_bytes) else { return false };
-    group <= partitions && key >= key_range(GroupId(group)).0.as_slice()
+    keys::partition_of(key).is_some_and(|partition| {
+        partition.exists(partitions) && key >= key_range(partition).0.as_slice()
+    })
 }
 
 pub(crate) fn document_key(kind: DocumentKind, id: &str) -> Vec<u8> {
@@ -87,28 +87,28 @@ pub(crate) fn skip_lost_numbers(
     time: RestoreTime,
     write: &mut dyn FnMut(&[Change]) -> Result<(), StorageError>,
 ) -> Result<(), StorageError> {
-    let groups = (1..=partitions).map(GroupId);
+    let devices = PartitionId::devices(partitions);
     // Includes the logs that had no events in a partition yet.
     let mut streams = BTreeSet::from([Stream::BUILT_IN]);
-    for group in groups.clone() {
-        streams.extend(read_event_logs(view, group)?.into_keys());
+    for partition in devices.clone() {
+        streams.extend(read_event_logs(view, partition)?.into_keys());
     }
-    for group in groups {
-        for key in streams.iter().map(|stream| keys::event_log(group, *stream)) {
+    for partition in devices {
+        for key in streams.iter().map(|stream| keys::event_log(partition, *stream)) {
             let mut log = view.read(&key)?.unwrap_or_default();
             log.skip_lost_numbers(time);
             write(&[put(key, &log)])?;
         }
-        view.try_scan(&keys::devices_after(group, None), |_, value| {
+        view.try_scan(&keys::devices_after(partition, None), |_, value| {
             let DeviceIdentity { id, created, .. } = decode(value)?;
-            write(&raise_identity(view, group, &IdentityId::device(id), created, time)?)?;
+            write(&raise_identity(view, partition, &IdentityId::device(id), created, time)?)?;
             Ok(ControlFlow::Continue(()))
         })?;
-        view.try_scan(&keys::modules_after(group, None), |key, value| {
+        view.try_scan(&keys::modules_after(partition, None), |key, value| {
             let ModuleIdentity { created, .. } = decode(value)?;
             let id =
                 keys::key_identity(key).ok_or_else(|| damage_error("module", "invalid key"))?;
-            write(&raise_identity(view, group, &id, created, time)?)?;
+            write(&raise_identity(view, partition, &id, created, time)?)?;
             Ok(ControlFlow::Continue(()))
         })?;
     }
@@ -128,15 +128,15 @@ pub(crate) fn skip_lost_numbers(
 /// A twin or queue without a record gets one, because it may have been changed after the backup.
 fn raise_identity(
     view: &dyn StateView,
-    group: GroupId,
+    partition: PartitionId,
     identity: &IdentityId,
     created: UnixMs,
     time: RestoreTime,
 ) -> Result<[Change; 2], StorageError> {
-    let twin_key = keys::twin(group, identity);
+    let twin_key = keys::twin(partition, identity);
     let mut twin = view.read(&twin_key)?.unwrap_or_else(|| Twin::new(created));
     time.raise_twin(&mut twin);
-    let queue_key = keys::c2d::queue(group, identity);
+    let queue_key = keys::c2d::queue(partition, identity);
     let mut queue = view.read(&queue_key)?.unwrap_or_default();
     queue.next_sequence = time.raise_sequence(queue.next_sequence);
     Ok([put(twin_key, &twin), put(queue_key, &queue)])
@@ -148,10 +148,10 @@ fn put<R: Record>(key: Key<R>, record: &R) -> Change {
 
 fn read_event_logs(
     view: &dyn StateView,
-    group: GroupId,
+    partition: PartitionId,
 ) -> Result<BTreeMap<Stream, EventLog>, StorageError> {
     let mut logs = BTreeMap::new();
-    view.try_scan(&keys::event_logs(group), |key, value| {
+    view.try_scan(&keys::event_logs(partition), |key, value| {
         if let Some(stream) = keys::event_log_stream(key) {
             logs.insert(stream, decode(value)?);
         }

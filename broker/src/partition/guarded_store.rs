@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use ironhub_cluster::GroupId;
+use super::keys;
 use ironhub_cluster::storage::{
     Area, Change, DamagedGroups, StateStore, StateView, StorageError, Visit,
 };
+use ironhub_domain::ids::PartitionId;
 
 /// Refuses reads of some partitions, for example of a replica that has only a part of its records. The hub reads all records
 /// through such a store, so that no part of it can forget the check.
@@ -14,19 +15,22 @@ pub(crate) struct GuardedStore<F> {
     is_readable: F,
 }
 
-impl<F: Fn(GroupId) -> bool> GuardedStore<F> {
+impl<F: Fn(PartitionId) -> bool> GuardedStore<F> {
     pub(crate) fn new(store: Arc<dyn StateStore>, is_readable: F) -> Arc<Self> {
         Arc::new(Self { store, is_readable })
     }
 
-    /// Every key begins with the id of its partition.
     fn check(&self, key: &[u8]) -> Result<(), StorageError> {
-        let group = GroupId(key.first_chunk().map_or(0, |id| u32::from_be_bytes(*id)));
-        if (self.is_readable)(group) { Ok(()) } else { Err(StorageError::NoLeader(group)) }
+        let partition = keys::partition_of(key).unwrap_or_default();
+        if (self.is_readable)(partition) {
+            Ok(())
+        } else {
+            Err(StorageError::NoLeader(partition.group()))
+        }
     }
 }
 
-impl<F: Fn(GroupId) -> bool + Send + Sync + 'static> StateView for GuardedStore<F> {
+impl<F: Fn(PartitionId) -> bool + Send + Sync + 'static> StateView for GuardedStore<F> {
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         self.check(key)?;
         self.store.get(area, key)
@@ -55,7 +59,7 @@ impl<F: Fn(GroupId) -> bool + Send + Sync + 'static> StateView for GuardedStore<
     }
 }
 
-impl<F: Fn(GroupId) -> bool + Send + Sync + 'static> StateStore for GuardedStore<F> {
+impl<F: Fn(PartitionId) -> bool + Send + Sync + 'static> StateStore for GuardedStore<F> {
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
         self.store.write(changes)
     }

@@ -1,4 +1,4 @@
-//! Keys of all records. A key consists of the group id (4 bytes, big-endian), the kind (1 byte) and a part that depends
+//! Keys of all records. A key consists of the Raft group id (4 bytes, big-endian), the kind (1 byte) and a part that depends
 //! on the kind.
 //!
 //! Kind 0x00 belongs to the replication engine. 0x20 and up are twins, 0x30 and up C2D queues and notices ([`c2d`]),
@@ -14,11 +14,10 @@ use std::marker::PhantomData;
 
 use ironhub_api::records::DeliveryCursor;
 use ironhub_api::views::RegistryCounts;
-use ironhub_cluster::GroupId;
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
 use ironhub_domain::document::{Document, DocumentKind};
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::{DeviceId, GroupId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Stream};
 use ironhub_domain::twin::Twin;
 
@@ -64,34 +63,38 @@ const EVENT_ROW: u8 = 0x01;
 /// In the event area: rows of all other event logs.
 const STREAM_ROW: u8 = 0x02;
 
-fn key(group: GroupId, kind: u8, rest: &[u8]) -> Vec<u8> {
+fn key(partition: PartitionId, kind: u8, rest: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(5 + rest.len());
-    key.extend_from_slice(&group.0.to_be_bytes());
+    key.extend_from_slice(&partition.group().0.to_be_bytes());
     key.push(kind);
     key.extend_from_slice(rest);
     key
 }
 
-fn all_of(group: GroupId, kind: u8) -> KeyRange {
-    (key(group, kind, &[]), key(group, kind + 1, &[]))
+pub(super) fn partition_of(key: &[u8]) -> Option<PartitionId> {
+    Some(GroupId(u32::from_be_bytes(*key.first_chunk()?)).partition())
+}
+
+fn all_of(partition: PartitionId, kind: u8) -> KeyRange {
+    (key(partition, kind, &[]), key(partition, kind + 1, &[]))
 }
 
 /// The key range of all kinds except that of the replication engine.
-pub(super) fn all(group: GroupId) -> KeyRange {
-    (key(group, 0x01, &[]), (group.0 + 1).to_be_bytes().to_vec())
+pub(super) fn all(partition: PartitionId) -> KeyRange {
+    (key(partition, 0x01, &[]), partition.next().group().0.to_be_bytes().to_vec())
 }
 
 /// The counters of an event log. The key of the built-in log has no number.
-pub(super) fn event_log(group: GroupId, stream: Stream) -> Key<EventLog> {
+pub(super) fn event_log(partition: PartitionId, stream: Stream) -> Key<EventLog> {
     Key::new(match stream {
-        Stream::BUILT_IN => key(group, EVENT_LOG, &[]),
-        Stream(number) => key(group, EVENT_LOG, &number.to_be_bytes()),
+        Stream::BUILT_IN => key(partition, EVENT_LOG, &[]),
+        Stream(number) => key(partition, EVENT_LOG, &number.to_be_bytes()),
     })
 }
 
 /// The key range of the counters of all event logs.
-pub(super) fn event_logs(group: GroupId) -> KeyRange {
-    all_of(group, EVENT_LOG)
+pub(super) fn event_logs(partition: PartitionId) -> KeyRange {
+    all_of(partition, EVENT_LOG)
 }
 
 /// Returns the event log from the key of its counters.
@@ -102,73 +105,82 @@ pub(super) fn event_log_stream(key: &[u8]) -> Option<Stream> {
     }
 }
 
-pub(super) fn cursor(group: GroupId, stream: Stream) -> Key<DeliveryCursor> {
-    Key::new(key(group, CURSOR, &stream.0.to_be_bytes()))
+pub(super) fn cursor(partition: PartitionId, stream: Stream) -> Key<DeliveryCursor> {
+    Key::new(key(partition, CURSOR, &stream.0.to_be_bytes()))
 }
 
-pub(super) fn hub(group: GroupId) -> Key<HubInfo> {
-    Key::new(key(group, HUB, &[]))
+pub(super) fn hub(partition: PartitionId) -> Key<HubInfo> {
+    Key::new(key(partition, HUB, &[]))
 }
 
-pub(super) fn policies(group: GroupId) -> Key<PolicySet> {
-    Key::new(key(group, POLICIES, &[]))
+pub(super) fn policies(partition: PartitionId) -> Key<PolicySet> {
+    Key::new(key(partition, POLICIES, &[]))
 }
 
-pub(super) fn consumer_groups(group: GroupId) -> Key<Vec<ConsumerGroup>> {
-    Key::new(key(group, CONSUMER_GROUPS, &[]))
+pub(super) fn consumer_groups(partition: PartitionId) -> Key<Vec<ConsumerGroup>> {
+    Key::new(key(partition, CONSUMER_GROUPS, &[]))
 }
 
-pub(super) fn authorities(group: GroupId) -> Key<Vec<Authority>> {
-    Key::new(key(group, AUTHORITIES, &[]))
+pub(super) fn authorities(partition: PartitionId) -> Key<Vec<Authority>> {
+    Key::new(key(partition, AUTHORITIES, &[]))
 }
 
-pub(super) fn counts(group: GroupId) -> Key<RegistryCounts> {
-    Key::new(key(group, COUNTS, &[]))
+pub(super) fn counts(partition: PartitionId) -> Key<RegistryCounts> {
+    Key::new(key(partition, COUNTS, &[]))
 }
 
-pub(super) fn indexed_tags(group: GroupId) -> Key<Vec<String>> {
-    Key::new(key(group, INDEXED_TAGS, &[]))
+pub(super) fn indexed_tags(partition: PartitionId) -> Key<Vec<String>> {
+    Key::new(key(partition, INDEXED_TAGS, &[]))
 }
 
-pub(super) fn document(group: GroupId, kind: DocumentKind, id: &str) -> Key<Document> {
-    Key::new(key(group, DOCUMENT, &[&[kind.number()], id.as_bytes()].concat()))
+pub(super) fn document(partition: PartitionId, kind: DocumentKind, id: &str) -> Key<Document> {
+    Key::new(key(partition, DOCUMENT, &[&[kind.number()], id.as_bytes()].concat()))
 }
 
 /// The key range of all documents of a kind.
-pub(super) fn documents(group: GroupId, kind: DocumentKind) -> KeyRange {
-    (document(group, kind, "").bytes, key(group, DOCUMENT, &[kind.number() + 1]))
+pub(super) fn documents(partition: PartitionId, kind: DocumentKind) -> KeyRange {
+    (document(partition, kind, "").bytes, key(partition, DOCUMENT, &[kind.number() + 1]))
 }
 
 /// The key range of the documents of a kind after `after`.
-pub(super) fn documents_after(group: GroupId, kind: DocumentKind, after: Option<&str>) -> KeyRange {
-    let (first, end) = documents(group, kind);
-    (after.map_or(first, |id| document(group, kind, id).successor()), end)
+pub(super) fn documents_after(
+    partition: PartitionId,
+    kind: DocumentKind,
+    after: Option<&str>,
+) -> KeyRange {
+    let (first, end) = documents(partition, kind);
+    (after.map_or(first, |id| document(partition, kind, id).successor()), end)
 }
 
 /// The number of documents of a partitioned kind that have a label, or of all if it is empty.
-pub(super) fn document_count(group: GroupId, kind: DocumentKind, label: &str) -> Key<u64> {
-    Key::new(key(group, DOCUMENT_COUNT, &[&[kind.number()][..], label.as_bytes()].concat()))
+pub(super) fn document_count(partition: PartitionId, kind: DocumentKind, label: &str) -> Key<u64> {
+    Key::new(key(partition, DOCUMENT_COUNT, &[&[kind.number()][..], label.as_bytes()].concat()))
 }
 
-pub(super) fn presence(group: GroupId, identity: &IdentityId) -> Key<Presence> {
-    Key::new(of_identity(group, PRESENCE, &identity.device, identity.module.as_ref()))
+pub(super) fn presence(partition: PartitionId, identity: &IdentityId) -> Key<Presence> {
+    Key::new(of_identity(partition, PRESENCE, &identity.device, identity.module.as_ref()))
 }
 
 /// Device id, zero byte, and module id for modules. Ids contain no zero bytes, so the keys of a device and its modules
 /// are adjacent.
-fn of_identity(group: GroupId, kind: u8, device: &DeviceId, module: Option<&ModuleId>) -> Vec<u8> {
+fn of_identity(
+    partition: PartitionId,
+    kind: u8,
+    device: &DeviceId,
+    module: Option<&ModuleId>,
+) -> Vec<u8> {
     let device = device.as_str();
     let module = module.map_or("", ModuleId::as_str);
-    key(group, kind, &[device.as_bytes(), &[0], module.as_bytes()].concat())
+    key(partition, kind, &[device.as_bytes(), &[0], module.as_bytes()].concat())
 }
 
-pub(super) fn twin(group: GroupId, identity: &IdentityId) -> Key<Twin> {
-    Key::new(of_identity(group, TWIN, &identity.device, identity.module.as_ref()))
+pub(super) fn twin(partition: PartitionId, identity: &IdentityId) -> Key<Twin> {
+    Key::new(of_identity(partition, TWIN, &identity.device, identity.module.as_ref()))
 }
 
 /// The key range of all twins.
-pub(super) fn twins(group: GroupId) -> KeyRange {
-    all_of(group, TWIN)
+pub(super) fn twins(partition: PartitionId) -> KeyRange {
+    all_of(partition, TWIN)
 }
 
 /// Returns the identity from the key of a twin, presence or module.
@@ -182,48 +194,52 @@ fn split_identity(rest: &[u8]) -> Option<IdentityId> {
     Some(IdentityId { device: DeviceId::new(device).ok()?, module })
 }
 
-pub(super) fn module(group: GroupId, device: &DeviceId, module: &ModuleId) -> Key<ModuleIdentity> {
-    Key::new(of_identity(group, MODULE, device, Some(module)))
+pub(super) fn module(
+    partition: PartitionId,
+    device: &DeviceId,
+    module: &ModuleId,
+) -> Key<ModuleIdentity> {
+    Key::new(of_identity(partition, MODULE, device, Some(module)))
 }
 
 /// The key range of a device's modules. Ids are ASCII.
-pub(super) fn modules(group: GroupId, device: &DeviceId) -> KeyRange {
-    let from = of_identity(group, MODULE, device, None);
+pub(super) fn modules(partition: PartitionId, device: &DeviceId) -> KeyRange {
+    let from = of_identity(partition, MODULE, device, None);
     let mut to = from.clone();
     to.push(0xff);
     (from, to)
 }
 
 /// The key range of all modules after `after`.
-pub(super) fn modules_after(group: GroupId, after: Option<&IdentityId>) -> KeyRange {
+pub(super) fn modules_after(partition: PartitionId, after: Option<&IdentityId>) -> KeyRange {
     let from = match after {
         Some(after) => {
-            let mut from = of_identity(group, MODULE, &after.device, after.module.as_ref());
+            let mut from = of_identity(partition, MODULE, &after.device, after.module.as_ref());
             from.push(0);
             from
         }
-        None => key(group, MODULE, &[]),
+        None => key(partition, MODULE, &[]),
     };
-    (from, key(group, MODULE + 1, &[]))
+    (from, key(partition, MODULE + 1, &[]))
 }
 
-pub(super) fn device(group: GroupId, id: &DeviceId) -> Key<DeviceIdentity> {
-    Key::new(key(group, DEVICE, id.as_str().as_bytes()))
+pub(super) fn device(partition: PartitionId, id: &DeviceId) -> Key<DeviceIdentity> {
+    Key::new(key(partition, DEVICE, id.as_str().as_bytes()))
 }
 
 /// The key range of all devices after `after`.
-pub(super) fn devices_after(group: GroupId, after: Option<&DeviceId>) -> KeyRange {
-    let (first, end) = all_of(group, DEVICE);
-    (after.map_or(first, |id| device(group, id).successor()), end)
+pub(super) fn devices_after(partition: PartitionId, after: Option<&DeviceId>) -> KeyRange {
+    let (first, end) = all_of(partition, DEVICE);
+    (after.map_or(first, |id| device(partition, id).successor()), end)
 }
 
 /// The key of the row whose first event has this sequence number.
-pub(super) fn event_row(group: GroupId, stream: Stream, sequence: u64) -> Vec<u8> {
+pub(super) fn event_row(partition: PartitionId, stream: Stream, sequence: u64) -> Vec<u8> {
     match stream {
-        Stream::BUILT_IN => key(group, EVENT_ROW, &sequence.to_be_bytes()),
+        Stream::BUILT_IN => key(partition, EVENT_ROW, &sequence.to_be_bytes()),
         Stream(number) => {
             let rest = [&number.to_be_bytes()[..], &sequence.to_be_bytes()].concat();
-            key(group, STREAM_ROW, &rest)
+            key(partition, STREAM_ROW, &rest)
         }
     }
 }

@@ -9,9 +9,10 @@ use bytes::Bytes;
 use ironhub_api::commands::{COMMANDS_VERSION, decode_within, frees_space};
 use ironhub_api::records::Record;
 use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
-use ironhub_cluster::{ApplyContext, ApplyError, GroupId, StateMachine};
+use ironhub_cluster::{ApplyContext, ApplyError, StateMachine};
 use ironhub_domain::HubError;
 use ironhub_domain::blob::FileChange;
+use ironhub_domain::ids::{GroupId, PartitionId};
 use ironhub_domain::partition::{BatchPosition, EventLog, Outcome, Stream, apply};
 
 use super::record_source::{RecordSource, damage_error, decode};
@@ -80,7 +81,7 @@ impl Rows {
 
 /// The state machine of one partition on this node.
 pub struct PartitionMachine {
-    group: GroupId,
+    partition: PartitionId,
     logs: Logs,
     watermarks: Watermarks,
     /// Whether records were changed since the last commit.
@@ -92,12 +93,18 @@ pub struct PartitionMachine {
 }
 
 impl PartitionMachine {
+    /// The state machines of a hub with `count` device partitions, as the engine takes them.
+    pub(crate) fn create_all(count: u32, watermarks: &Watermarks) -> Vec<(GroupId, Self)> {
+        let groups = PartitionId::all(count).map(PartitionId::group);
+        groups.map(|group| (group, Self::new(group, watermarks.clone()))).collect()
+    }
+
     /// Creates an empty machine. The engine calls `reload` before it applies entries.
     pub fn new(group: GroupId, watermarks: Watermarks) -> Self {
         // The hub compares the counts with those of the replica that this one replaces.
         let system_changes = *watermarks.subscribe_system().borrow();
         Self {
-            group,
+            partition: group.partition(),
             logs: Logs::default(),
             watermarks,
             changed: false,
@@ -136,8 +143,8 @@ impl PartitionMachine {
         match decode_within(buffer, command) {
             Ok(command) => {
                 self.system_changes.count(&command);
-                let Self { group, logs, files, .. } = self;
-                let mut tx = Transaction { group: *group, logs, files, tx };
+                let Self { partition, logs, files, .. } = self;
+                let mut tx = Transaction { partition: *partition, logs, files, tx };
                 Ok(apply(command, &mut tx)?)
             }
             // Replicas of a newer version apply it, so this one must not skip it.
@@ -200,11 +207,11 @@ impl StateMachine for PartitionMachine {
         }
         for (stream, row) in rows.0 {
             let (first_sequence, value) = row.finish();
-            tx.put_event(keys::event_row(self.group, stream, first_sequence), value);
+            tx.put_event(keys::event_row(self.partition, stream, first_sequence), value);
         }
         for (stream, log) in self.logs.iter() {
             if before.get(stream) != Some(log) {
-                tx.put(keys::event_log(self.group, stream).bytes, log.encode());
+                tx.put(keys::event_log(self.partition, stream).bytes, log.encode());
             }
         }
         Ok(outcomes)
@@ -216,24 +223,25 @@ impl StateMachine for PartitionMachine {
 
     fn on_commit(&mut self) {
         for (stream, log) in self.logs.iter() {
-            self.watermarks.publish(self.group, stream, *log);
+            self.watermarks.publish(self.partition, stream, *log);
         }
         if !self.files.is_empty() {
             self.watermarks.publish_files(std::mem::take(&mut self.files));
         }
-        if std::mem::take(&mut self.changed) && self.group == SYSTEM {
+        if std::mem::take(&mut self.changed) && self.partition == SYSTEM {
             self.watermarks.system_changed(self.system_changes);
         }
     }
 
     fn reload(&mut self, group: GroupId, store: &dyn StateStore) -> Result<(), StorageError> {
-        self.group = group;
+        let partition = group.partition();
+        self.partition = partition;
         self.changed = true;
         self.system_changes.count_all();
         self.files.clear();
         self.watermarks.forget_files();
         self.logs = Logs::default();
-        let logs = store.list(&keys::event_logs(group), usize::MAX, |key, value| {
+        let logs = store.list(&keys::event_logs(partition), usize::MAX, |key, value| {
             let stream = keys::event_log_stream(key);
             let stream =
                 stream.ok_or_else(|| damage_error("event counters", "invalid key length"))?;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ironhub_cluster::partition::{
     GroupStatus, Leadership, MemberChange, PartitionHandle, ProposeError,
 };
-use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome, Retention};
 use ironhub_domain::time::UnixMs;
 use tokio::sync::{oneshot, watch};
@@ -36,24 +36,22 @@ impl Partition {
 
     /// Changes the replicas of the partition, and waits until the change is applied.
     pub async fn change_membership(&self, changes: Vec<MemberChange>) -> Result<(), HubError> {
-        let answer = self
-            .handle
-            .change_membership(changes)
-            .map_err(|error| hub_error(self.group(), error))?;
+        let answer =
+            self.handle.change_membership(changes).map_err(|error| hub_error(self.id(), error))?;
         answer
             .await
             .map_err(|_| HubError::ShuttingDown)?
-            .map_err(|error| hub_error(self.group(), error))
+            .map_err(|error| hub_error(self.id(), error))
     }
 
     /// Asks another node to lead.
     pub fn transfer_leader(&self, to: NodeId) -> Result<(), HubError> {
-        self.handle.transfer_leader(to).map_err(|error| hub_error(self.group(), error))
+        self.handle.transfer_leader(to).map_err(|error| hub_error(self.id(), error))
     }
 
     /// The id of the partition.
-    pub fn group(&self) -> GroupId {
-        self.handle.group()
+    pub fn id(&self) -> PartitionId {
+        self.handle.group().partition()
     }
 
     /// Whether this node leads the partition and has applied all changes that earlier leaders acknowledged.
@@ -86,7 +84,7 @@ impl Partition {
 
     /// The error for a request that this node cannot answer as the leader.
     pub fn no_leader(&self) -> HubError {
-        HubError::NoLeader { partition: self.group().0 }
+        HubError::NoLeader { partition: self.id() }
     }
 
     /// Whether the replica on this node has all records of some moment.
@@ -119,7 +117,7 @@ impl Partition {
             Ok(true) => {
                 let failure = self.status().failure;
                 let reason = failure.map_or_else(String::new, |failure| failure.to_string());
-                let partition = self.group().0;
+                let partition = self.id();
                 Err(HubError::Internal(format!("partition {partition} has stopped: {reason}")))
             }
             Err(_) => Err(HubError::ShuttingDown),
@@ -138,11 +136,11 @@ impl Partition {
         command: Bytes,
         done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
     ) {
-        let group = self.group();
+        let partition = self.id();
         self.handle.propose_in(
             self.term,
             command,
-            Box::new(move |result| done(result.map_err(|error| hub_error(group, error)))),
+            Box::new(move |result| done(result.map_err(|error| hub_error(partition, error)))),
         );
     }
 
@@ -165,9 +163,9 @@ impl Partition {
     /// Waits until a quorum has confirmed that this node still leads, in the term of this handle. Everything that was
     /// acknowledged before this call can then be read here.
     pub async fn read_barrier(&self) -> Result<(), HubError> {
-        let answer = self.handle.read_barrier().map_err(|error| hub_error(self.group(), error))?;
+        let answer = self.handle.read_barrier().map_err(|error| hub_error(self.id(), error))?;
         let answer = answer.await.map_err(|_| HubError::ShuttingDown)?;
-        answer.map_err(|error| hub_error(self.group(), error))?;
+        answer.map_err(|error| hub_error(self.id(), error))?;
         if self.term.is_none() || self.has_lead() { Ok(()) } else { Err(self.no_leader()) }
     }
 
@@ -191,11 +189,11 @@ impl Partition {
 }
 
 /// Converts an error of the replication engine.
-fn hub_error(group: GroupId, error: ProposeError) -> HubError {
+fn hub_error(partition: PartitionId, error: ProposeError) -> HubError {
     match error {
         ProposeError::Busy | ProposeError::MembershipBusy => HubError::Busy,
         ProposeError::NotLeader { .. } | ProposeError::Dropped | ProposeError::UnknownGroup => {
-            HubError::NoLeader { partition: group.0 }
+            HubError::NoLeader { partition }
         }
         ProposeError::StorageFull => HubError::StorageFull,
         ProposeError::TooLarge { bytes, max } => HubError::MessageTooLarge { size: bytes, max },

@@ -9,10 +9,10 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{EventLog, Stream};
 use tokio::sync::watch;
 
@@ -26,21 +26,21 @@ use super::row::{RowBatch, RowBatches, RowHeader, RowWindow};
 #[derive(Clone)]
 pub struct EventReader {
     store: Arc<dyn StateStore>,
-    group: GroupId,
+    partition: PartitionId,
     stream: Stream,
     watermark: watch::Receiver<EventLog>,
 }
 
 impl EventReader {
-    /// Creates a reader for one event log of `group`. `watermark` comes from
+    /// Creates a reader for one event log of `partition`. `watermark` comes from
     /// [`Watermarks::subscribe`](super::Watermarks::subscribe).
     pub fn new(
         store: Arc<dyn StateStore>,
-        group: GroupId,
+        partition: PartitionId,
         stream: Stream,
         watermark: watch::Receiver<EventLog>,
     ) -> Self {
-        Self { store, group, stream, watermark }
+        Self { store, partition, stream, watermark }
     }
 
     /// The event log that this reader reads.
@@ -210,7 +210,7 @@ impl EventReader {
     }
 
     fn key(&self, sequence: u64) -> Vec<u8> {
-        keys::event_row(self.group, self.stream, sequence)
+        keys::event_row(self.partition, self.stream, sequence)
     }
 }
 
@@ -294,7 +294,7 @@ impl Page {
 pub(crate) fn hub_error(error: StorageError) -> HubError {
     match error {
         StorageError::Engine { full: true, .. } => HubError::StorageFull,
-        StorageError::NoLeader(group) => HubError::NoLeader { partition: group.0 },
+        StorageError::NoLeader(group) => HubError::NoLeader { partition: group.partition() },
         StorageError::Engine { full: false, .. } | StorageError::Damaged(_) => {
             HubError::Internal(error.to_string())
         }

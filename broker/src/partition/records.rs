@@ -9,11 +9,10 @@ mod jobs;
 mod merge_join;
 mod registry;
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::partition::{ConsumerGroup, HubInfo};
 use ironhub_domain::twin::Twin;
 
@@ -40,64 +39,64 @@ pub use registry::{
 };
 
 /// The system partition, which contains the data of the hub itself.
-pub const SYSTEM: GroupId = GroupId(0);
+pub const SYSTEM: PartitionId = PartitionId::System;
 
 /// Returns the identity of a device.
 pub fn device(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     id: &DeviceId,
 ) -> Result<Option<DeviceIdentity>, StorageError> {
-    store.read(&keys::device(group, id))
+    store.read(&keys::device(partition, id))
 }
 
 /// Returns a module of a device.
 pub fn module(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     device: &DeviceId,
     module: &ModuleId,
 ) -> Result<Option<ModuleIdentity>, StorageError> {
-    store.read(&keys::module(group, device, module))
+    store.read(&keys::module(partition, device, module))
 }
 
 /// Returns the modules of a device, in the order of their ids. There are at most
 /// [`MODULES_MAX`](ironhub_domain::limits::MODULES_MAX).
 pub fn modules(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     device: &DeviceId,
 ) -> Result<Vec<ModuleIdentity>, StorageError> {
-    store.read_all(&keys::modules(group, device))
+    store.read_all(&keys::modules(partition, device))
 }
 
 /// Returns the twin of a device or module. Returns `None` if the identity does not exist, or if its twin was never
 /// changed and therefore equals [`Twin::new`].
 pub fn twin(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     identity: &IdentityId,
 ) -> Result<Option<Twin>, StorageError> {
-    store.read(&keys::twin(group, identity))
+    store.read(&keys::twin(partition, identity))
 }
 
 /// Returns the length of a stored twin without parsing it, or 0 if the twin was never changed.
 pub fn twin_bytes(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     identity: &IdentityId,
 ) -> Result<usize, StorageError> {
-    Ok(store.get_bytes(&keys::twin(group, identity).bytes)?.map_or(0, |value| value.len()))
+    Ok(store.get_bytes(&keys::twin(partition, identity).bytes)?.map_or(0, |value| value.len()))
 }
 
 /// Returns up to `max` devices of a partition in the order of their ids, starting after `after`.
 pub fn list_devices(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     after: Option<&DeviceId>,
     max: usize,
 ) -> Result<Vec<DeviceIdentity>, StorageError> {
-    store.list(&keys::devices_after(group, after), max, |_, value| decode(value).map(Some))
+    store.list(&keys::devices_after(partition, after), max, |_, value| decode(value).map(Some))
 }
 
 /// Returns the properties of the hub, or `None` before the first start is complete.

@@ -5,7 +5,6 @@ mod blobs;
 use std::ops::ControlFlow;
 
 use ironhub_api::records::{DeliveryCursor, NoticeCounters, Record};
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateTx, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::blob::{BlobRecords, FileChange};
@@ -14,7 +13,7 @@ use ironhub_domain::device::{
     DeviceIdentity, DeviceStatus, ModuleIdentity, Presence, StoredSession,
 };
 use ironhub_domain::document::{Document, DocumentKind};
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::job::{DeviceJob, DeviceJobStatus, JobId, JobStatistics};
 use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{Notice, NoticeKind};
@@ -31,7 +30,7 @@ use crate::partition::index::{self, Entry, RegistryCounts};
 use crate::partition::record_source::{damage_error, decode};
 
 pub(super) struct Transaction<'t, 's> {
-    pub(super) group: GroupId,
+    pub(super) partition: PartitionId,
     pub(super) logs: &'t mut Logs,
     pub(super) files: &'t mut Vec<FileChange>,
     pub(super) tx: &'t mut StateTx<'s>,
@@ -55,10 +54,10 @@ impl Transaction<'_, '_> {
         let before = self.c2d_queue(identity)?.and_then(|queue| queue.next_due());
         if before != due {
             if let Some(at) = before {
-                self.tx.delete(keys::c2d::due(self.group, at, identity));
+                self.tx.delete(keys::c2d::due(self.partition, at, identity));
             }
             if let Some(at) = due {
-                self.tx.put(keys::c2d::due(self.group, at, identity), Vec::new());
+                self.tx.put(keys::c2d::due(self.partition, at, identity), Vec::new());
             }
         }
         Ok(())
@@ -73,42 +72,42 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn drop_events(&mut self, stream: Stream, from: u64, to: u64) {
-        let from = keys::event_row(self.group, stream, from);
-        self.tx.drop_events(from, keys::event_row(self.group, stream, to));
+        let from = keys::event_row(self.partition, stream, from);
+        self.tx.drop_events(from, keys::event_row(self.partition, stream, to));
     }
 
     fn delete_stream(&mut self, stream: Stream) {
         self.logs.remove(stream);
-        self.delete(keys::event_log(self.group, stream));
-        self.delete(keys::cursor(self.group, stream));
+        self.delete(keys::event_log(self.partition, stream));
+        self.delete(keys::cursor(self.partition, stream));
     }
 
     fn cursor(&self, stream: Stream) -> Result<u64, StorageError> {
-        Ok(self.tx.read(&keys::cursor(self.group, stream))?.map_or(0, |cursor| cursor.sequence))
+        Ok(self.tx.read(&keys::cursor(self.partition, stream))?.map_or(0, |cursor| cursor.sequence))
     }
 
     fn put_cursor(&mut self, stream: Stream, sequence: u64) {
-        self.put(keys::cursor(self.group, stream), &DeliveryCursor { stream, sequence });
+        self.put(keys::cursor(self.partition, stream), &DeliveryCursor { stream, sequence });
     }
 
     fn device(&self, id: &DeviceId) -> Result<Option<DeviceIdentity>, StorageError> {
-        self.tx.read(&keys::device(self.group, id))
+        self.tx.read(&keys::device(self.partition, id))
     }
 
     fn put_device(&mut self, identity: &DeviceIdentity) -> Result<(), StorageError> {
         self.update_device_index(&identity.id, Some(identity))?;
-        self.put(keys::device(self.group, &identity.id), identity);
+        self.put(keys::device(self.partition, &identity.id), identity);
         Ok(())
     }
 
     fn delete_device(&mut self, id: &DeviceId) -> Result<(), StorageError> {
         self.update_device_index(id, None)?;
-        self.delete(keys::device(self.group, id));
+        self.delete(keys::device(self.partition, id));
         Ok(())
     }
 
     fn presence(&self, identity: &IdentityId) -> Result<Option<Presence>, StorageError> {
-        self.tx.read(&keys::presence(self.group, identity))
+        self.tx.read(&keys::presence(self.partition, identity))
     }
 
     fn put_presence(
@@ -117,13 +116,13 @@ impl Records for Transaction<'_, '_> {
         presence: &Presence,
     ) -> Result<(), StorageError> {
         self.update_presence_index(identity, Some(presence))?;
-        self.put(keys::presence(self.group, identity), presence);
+        self.put(keys::presence(self.partition, identity), presence);
         Ok(())
     }
 
     fn delete_presence(&mut self, identity: &IdentityId) -> Result<(), StorageError> {
         self.update_presence_index(identity, None)?;
-        self.delete(keys::presence(self.group, identity));
+        self.delete(keys::presence(self.partition, identity));
         Ok(())
     }
 
@@ -132,64 +131,65 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, StorageError> {
-        self.tx.read(&keys::document(self.group, kind, id))
+        self.tx.read(&keys::document(self.partition, kind, id))
     }
 
     fn count_documents(&self, kind: DocumentKind, label: &str) -> Result<usize, StorageError> {
         if kind.is_partitioned() {
             return Ok(
-                self.tx.read(&keys::document_count(self.group, kind, label))?.unwrap_or(0) as usize
+                self.tx.read(&keys::document_count(self.partition, kind, label))?.unwrap_or(0)
+                    as usize,
             );
         }
-        let range = keys::documents(self.group, kind);
+        let range = keys::documents(self.partition, kind);
         Ok(self.tx.list(&range, usize::MAX, |_, _| Ok(Some(())))?.len())
     }
 
     fn put_document_count(&mut self, kind: DocumentKind, label: &str, count: usize) {
-        self.put(keys::document_count(self.group, kind, label), &(count as u64));
+        self.put(keys::document_count(self.partition, kind, label), &(count as u64));
     }
 
     fn put_document(&mut self, kind: DocumentKind, document: &Document) {
-        let key = keys::document(self.group, kind, &document.id);
+        let key = keys::document(self.partition, kind, &document.id);
         self.put(key, document);
     }
 
     fn delete_document(&mut self, kind: DocumentKind, id: &str) {
-        self.delete(keys::document(self.group, kind, id));
+        self.delete(keys::document(self.partition, kind, id));
     }
 
     fn hub(&self) -> Result<Option<HubInfo>, StorageError> {
-        self.tx.read(&keys::hub(self.group))
+        self.tx.read(&keys::hub(self.partition))
     }
 
     fn put_hub(&mut self, info: &HubInfo) {
-        self.put(keys::hub(self.group), info);
+        self.put(keys::hub(self.partition), info);
     }
 
     fn policies(&self) -> Result<Option<PolicySet>, StorageError> {
-        self.tx.read(&keys::policies(self.group))
+        self.tx.read(&keys::policies(self.partition))
     }
 
     fn put_policies(&mut self, policies: &PolicySet) {
-        self.put(keys::policies(self.group), policies);
+        self.put(keys::policies(self.partition), policies);
     }
 
     fn consumer_groups(&self) -> Result<Vec<ConsumerGroup>, StorageError> {
-        Ok(self.tx.read(&keys::consumer_groups(self.group))?.unwrap_or_default())
+        Ok(self.tx.read(&keys::consumer_groups(self.partition))?.unwrap_or_default())
     }
 
     fn put_consumer_groups(&mut self, groups: &[ConsumerGroup]) {
-        self.put(keys::consumer_groups(self.group), &groups.to_vec());
+        self.put(keys::consumer_groups(self.partition), &groups.to_vec());
     }
 
     // Twins, modules, authorities.
 
     fn authorities(&self) -> Result<Vec<Authority>, StorageError> {
-        Ok(self.tx.read(&keys::authorities(self.group))?.unwrap_or_default())
+        Ok(self.tx.read(&keys::authorities(self.partition))?.unwrap_or_default())
     }
 
     fn put_authorities(&mut self, authorities: &[Authority]) {
-        self.put(keys::authorities(self.group), &authorities.to_vec());
+        self.put(keys::authorities(self.partition), &authorities.to_vec());
     }
 
     fn module(
@@ -197,23 +197,23 @@ impl Records for Transaction<'_, '_> {
         device: &DeviceId,
         module: &ModuleId,
     ) -> Result<Option<ModuleIdentity>, StorageError> {
-        self.tx.read(&keys::module(self.group, device, module))
+        self.tx.read(&keys::module(self.partition, device, module))
     }
 
     fn modules(&self, device: &DeviceId) -> Result<Vec<ModuleIdentity>, StorageError> {
-        self.tx.read_all(&keys::modules(self.group, device))
+        self.tx.read_all(&keys::modules(self.partition, device))
     }
 
     fn put_module(&mut self, module: &ModuleIdentity) {
-        self.put(keys::module(self.group, &module.device, &module.id), module);
+        self.put(keys::module(self.partition, &module.device, &module.id), module);
     }
 
     fn delete_module(&mut self, device: &DeviceId, module: &ModuleId) {
-        self.delete(keys::module(self.group, device, module));
+        self.delete(keys::module(self.partition, device, module));
     }
 
     fn twin(&self, identity: &IdentityId) -> Result<Option<Twin>, StorageError> {
-        self.tx.read(&keys::twin(self.group, identity))
+        self.tx.read(&keys::twin(self.partition, identity))
     }
 
     fn put_twin(&mut self, identity: &IdentityId, twin: &Twin) -> Result<(), StorageError> {
@@ -223,12 +223,12 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn put_twin_properties(&mut self, identity: &IdentityId, twin: &Twin) {
-        self.put(keys::twin(self.group, identity), twin);
+        self.put(keys::twin(self.partition, identity), twin);
     }
 
     fn delete_twin(&mut self, identity: &IdentityId) -> Result<(), StorageError> {
         self.update_tag_index(identity, None)?;
-        self.delete(keys::twin(self.group, identity));
+        self.delete(keys::twin(self.partition, identity));
         Ok(())
     }
 
@@ -239,7 +239,7 @@ impl Records for Transaction<'_, '_> {
         job: &JobId,
         identity: &IdentityId,
     ) -> Result<Option<DeviceJob>, StorageError> {
-        let row = self.tx.read(&keys::jobs::row(self.group, job, identity))?;
+        let row = self.tx.read(&keys::jobs::row(self.partition, job, identity))?;
         Ok(row.map(|row| row.with_key(job.clone(), identity.clone())))
     }
 
@@ -249,37 +249,37 @@ impl Records for Transaction<'_, '_> {
         after: Option<&IdentityId>,
         max: usize,
     ) -> Result<Vec<DeviceJob>, StorageError> {
-        let range = keys::jobs::rows(self.group, job, after);
+        let range = keys::jobs::rows(self.partition, job, after);
         self.tx.list(&range, max, |key, value| decode_device_job(key, value).map(Some))
     }
 
     fn put_device_job(&mut self, row: &DeviceJob) -> Result<(), StorageError> {
         self.count_device_job(row, Some(row.status))?;
-        self.put(keys::jobs::row(self.group, &row.job, &row.identity), &row.into());
+        self.put(keys::jobs::row(self.partition, &row.job, &row.identity), &row.into());
         Ok(())
     }
 
     fn delete_device_job(&mut self, row: &DeviceJob) -> Result<(), StorageError> {
         self.count_device_job(row, None)?;
-        self.delete(keys::jobs::row(self.group, &row.job, &row.identity));
+        self.delete(keys::jobs::row(self.partition, &row.job, &row.identity));
         Ok(())
     }
 
     // C2D, sessions, uploads, notices.
 
     fn c2d_queue(&self, identity: &IdentityId) -> Result<Option<Queue>, StorageError> {
-        self.tx.read(&keys::c2d::queue(self.group, identity))
+        self.tx.read(&keys::c2d::queue(self.partition, identity))
     }
 
     fn put_c2d_queue(&mut self, identity: &IdentityId, queue: &Queue) -> Result<(), StorageError> {
         self.set_c2d_due(identity, queue.next_due())?;
-        self.put(keys::c2d::queue(self.group, identity), queue);
+        self.put(keys::c2d::queue(self.partition, identity), queue);
         Ok(())
     }
 
     fn delete_c2d_queue(&mut self, identity: &IdentityId) -> Result<(), StorageError> {
         self.set_c2d_due(identity, None)?;
-        self.delete(keys::c2d::queue(self.group, identity));
+        self.delete(keys::c2d::queue(self.partition, identity));
         Ok(())
     }
 
@@ -288,36 +288,36 @@ impl Records for Transaction<'_, '_> {
         identity: &IdentityId,
         sequence: u64,
     ) -> Result<Option<C2dMessage>, StorageError> {
-        self.tx.read(&keys::c2d::message(self.group, identity, sequence))
+        self.tx.read(&keys::c2d::message(self.partition, identity, sequence))
     }
 
     fn put_c2d_message(&mut self, identity: &IdentityId, sequence: u64, message: &C2dMessage) {
-        let key = keys::c2d::message(self.group, identity, sequence);
+        let key = keys::c2d::message(self.partition, identity, sequence);
         self.put(key, message);
     }
 
     fn delete_c2d_message(&mut self, identity: &IdentityId, sequence: u64) {
-        self.delete(keys::c2d::message(self.group, identity, sequence));
+        self.delete(keys::c2d::message(self.partition, identity, sequence));
     }
 
     fn session(&self, identity: &IdentityId) -> Result<Option<StoredSession>, StorageError> {
-        self.tx.read(&keys::c2d::session(self.group, identity))
+        self.tx.read(&keys::c2d::session(self.partition, identity))
     }
 
     fn put_session(&mut self, identity: &IdentityId, session: &StoredSession) {
-        self.put(keys::c2d::session(self.group, identity), session);
+        self.put(keys::c2d::session(self.partition, identity), session);
     }
 
     fn delete_session(&mut self, identity: &IdentityId) {
-        self.delete(keys::c2d::session(self.group, identity));
+        self.delete(keys::c2d::session(self.partition, identity));
     }
 
     fn uploads(&self, device: &DeviceId) -> Result<Vec<UploadTicket>, StorageError> {
-        Ok(self.tx.read(&keys::c2d::uploads(self.group, device))?.unwrap_or_default())
+        Ok(self.tx.read(&keys::c2d::uploads(self.partition, device))?.unwrap_or_default())
     }
 
     fn put_uploads(&mut self, device: &DeviceId, uploads: &[UploadTicket]) {
-        let key = keys::c2d::uploads(self.group, device);
+        let key = keys::c2d::uploads(self.partition, device);
         if uploads.is_empty() {
             self.delete(key);
         } else {
@@ -408,7 +408,7 @@ impl Transaction<'_, '_> {
         if before == after {
             return Ok(());
         }
-        let key = keys::jobs::counts(self.group, &row.job);
+        let key = keys::jobs::counts(self.partition, &row.job);
         let counts = self.tx.read(&key)?.unwrap_or_default();
         let counts =
             counts.plus(JobStatistics::of_rows(after)).minus(JobStatistics::of_rows(before));
@@ -422,24 +422,25 @@ impl Transaction<'_, '_> {
 
     fn move_entries(&mut self, identity: &IdentityId, old: Vec<Entry>, new: Vec<Entry>) {
         for entry in old.iter().filter(|entry| !new.contains(entry)) {
-            self.tx.delete(keys::index::entry(self.group, &entry.0, &entry.1, identity));
+            self.tx.delete(keys::index::entry(self.partition, &entry.0, &entry.1, identity));
         }
         for entry in new.iter().filter(|entry| !old.contains(entry)) {
-            self.tx.put(keys::index::entry(self.group, &entry.0, &entry.1, identity), Vec::new());
+            self.tx
+                .put(keys::index::entry(self.partition, &entry.0, &entry.1, identity), Vec::new());
         }
     }
 
     fn indexed_tags(&self) -> Result<Vec<String>, StorageError> {
-        Ok(self.tx.read(&keys::indexed_tags(self.group))?.unwrap_or_default())
+        Ok(self.tx.read(&keys::indexed_tags(self.partition))?.unwrap_or_default())
     }
 
     fn counts(&self) -> Result<RegistryCounts, StorageError> {
-        Ok(self.tx.read(&keys::counts(self.group))?.unwrap_or_default())
+        Ok(self.tx.read(&keys::counts(self.partition))?.unwrap_or_default())
     }
 
     /// A partition without devices has no counters.
     fn put_counts(&mut self, counts: &RegistryCounts) {
-        let key = keys::counts(self.group);
+        let key = keys::counts(self.partition);
         if *counts == RegistryCounts::default() {
             self.delete(key);
         } else {
@@ -452,7 +453,7 @@ impl Transaction<'_, '_> {
     fn change_indexed_tags(&mut self, paths: &[String]) -> Result<(), StorageError> {
         let before = self.indexed_tags()?;
         for path in before.iter().filter(|path| !paths.contains(path)) {
-            let range = keys::index::of_name(self.group, &index::tag(path));
+            let range = keys::index::of_name(self.partition, &index::tag(path));
             for key in self.tx.list(&range, usize::MAX, |key, _| Ok(Some(key.to_vec())))? {
                 self.tx.delete(key);
             }
@@ -461,18 +462,18 @@ impl Transaction<'_, '_> {
             paths.iter().filter(|path| !before.contains(path)).cloned().collect();
         if !new.is_empty() {
             let mut entries = Vec::new();
-            self.tx.try_scan(&keys::twins(self.group), |key, value| {
+            self.tx.try_scan(&keys::twins(self.partition), |key, value| {
                 let twin = decode(value)?;
                 if let Some(identity) = keys::key_identity(key) {
                     for (name, value) in index::of_twin(Some(&twin), &new) {
-                        entries.push(keys::index::entry(self.group, &name, &value, &identity));
+                        entries.push(keys::index::entry(self.partition, &name, &value, &identity));
                     }
                 }
                 Ok(ControlFlow::Continue(()))
             })?;
             entries.into_iter().for_each(|key| self.tx.put(key, Vec::new()));
         }
-        self.put(keys::indexed_tags(self.group), &paths.to_vec());
+        self.put(keys::indexed_tags(self.partition), &paths.to_vec());
         Ok(())
     }
 }
@@ -486,9 +487,9 @@ impl Transaction<'_, '_> {
     fn append_notice(&mut self, new: &Notice) -> Result<(), StorageError> {
         let kind = new.kind();
         let mut counters = self.notice_counters(kind)?;
-        self.put(keys::c2d::notice(self.group, kind, counters.next), new);
+        self.put(keys::c2d::notice(self.partition, kind, counters.next), new);
         if let Notice::Feedback { identity, .. } = new {
-            let by_device = keys::c2d::feedback_of(self.group, &identity.device, counters.next);
+            let by_device = keys::c2d::feedback_of(self.partition, &identity.device, counters.next);
             self.tx.put(by_device, Vec::new());
         }
         counters.next += 1;
@@ -499,7 +500,7 @@ impl Transaction<'_, '_> {
             counters.first = oldest + 1;
             counters.count -= 1;
         }
-        self.put(keys::c2d::notice_counters(self.group, kind), &counters);
+        self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
         Ok(())
     }
 
@@ -514,20 +515,20 @@ impl Transaction<'_, '_> {
         if counters != before {
             // Readers then skip the deleted range.
             counters.first = self.oldest_notice(kind, counters)?.unwrap_or(counters.next);
-            self.put(keys::c2d::notice_counters(self.group, kind), &counters);
+            self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
         }
         Ok(())
     }
 
     fn remove_feedback_of(&mut self, device: &DeviceId) -> Result<(), StorageError> {
-        let range = keys::c2d::all_feedback_of(self.group, device);
+        let range = keys::c2d::all_feedback_of(self.partition, device);
         let sequences =
             self.tx.list(&range, usize::MAX, |key, _| Ok(keys::c2d::sequence_of(key)))?;
         self.remove_notices(NoticeKind::Feedback, &sequences)
     }
 
     fn notice_counters(&self, kind: NoticeKind) -> Result<NoticeCounters, StorageError> {
-        Ok(self.tx.read(&keys::c2d::notice_counters(self.group, kind))?.unwrap_or_default())
+        Ok(self.tx.read(&keys::c2d::notice_counters(self.partition, kind))?.unwrap_or_default())
     }
 
     fn oldest_notice(
@@ -535,7 +536,7 @@ impl Transaction<'_, '_> {
         kind: NoticeKind,
         counters: NoticeCounters,
     ) -> Result<Option<u64>, StorageError> {
-        let range = keys::c2d::notices(self.group, kind, counters.first..counters.next);
+        let range = keys::c2d::notices(self.partition, kind, counters.first..counters.next);
         let mut oldest = self.tx.list(&range, 1, |key, _| {
             keys::c2d::sequence_of(key)
                 .map(Some)
@@ -546,11 +547,11 @@ impl Transaction<'_, '_> {
 
     /// Returns whether the notice existed.
     fn remove_notice(&mut self, kind: NoticeKind, sequence: u64) -> Result<bool, StorageError> {
-        let key = keys::c2d::notice(self.group, kind, sequence);
+        let key = keys::c2d::notice(self.partition, kind, sequence);
         let Some(found) = self.tx.read(&key)? else { return Ok(false) };
         self.delete(key);
         if let Notice::Feedback { identity, .. } = found {
-            self.tx.delete(keys::c2d::feedback_of(self.group, &identity.device, sequence));
+            self.tx.delete(keys::c2d::feedback_of(self.partition, &identity.device, sequence));
         }
         Ok(true)
     }

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use ironhub_cluster::GroupId;
 use ironhub_domain::blob::FileChange;
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{Command, EventLog, Stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -16,7 +16,7 @@ const FILE_CHANGES_MAX: usize = 200_000;
 /// The counters of all event logs, as this node has applied them. Cheap to clone.
 #[derive(Clone)]
 pub struct Watermarks {
-    groups: Arc<[GroupWatermarks]>,
+    partitions: Arc<[PartitionWatermarks]>,
     system: watch::Sender<SystemChanges>,
     /// See [`Watermarks::take_files`].
     files: Arc<Mutex<Option<Vec<FileChange>>>>,
@@ -29,7 +29,7 @@ pub struct SystemChanges {
     pub all: u64,
     /// Changes of each kind of document.
     pub documents: [u64; DocumentKind::ALL.len()],
-    /// Changes of consumer groups.
+    /// Changes of consumer partitions.
     pub consumer_groups: u64,
 }
 
@@ -57,7 +57,7 @@ impl SystemChanges {
 }
 
 #[derive(Default)]
-struct GroupWatermarks {
+struct PartitionWatermarks {
     built_in: watch::Sender<EventLog>,
     others: Mutex<HashMap<Stream, watch::Sender<EventLog>>>,
 }
@@ -65,8 +65,9 @@ struct GroupWatermarks {
 impl Watermarks {
     /// Creates the watermarks for the system partition and `partitions` device partitions.
     pub fn new(partitions: u32) -> Self {
-        let groups = (0..=partitions).map(|_| GroupWatermarks::default()).collect();
-        Self { groups, system: watch::Sender::default(), files: Arc::default() }
+        let partitions =
+            PartitionId::all(partitions).map(|_| PartitionWatermarks::default()).collect();
+        Self { partitions, system: watch::Sender::default(), files: Arc::default() }
     }
 
     /// The changes of files that this node has applied since the last call. `None` if they are not all known.
@@ -99,8 +100,12 @@ impl Watermarks {
     }
 
     /// Watches one event log of a partition, which may still be empty. Returns `None` if there is no such partition.
-    pub fn subscribe(&self, group: GroupId, stream: Stream) -> Option<watch::Receiver<EventLog>> {
-        let watermarks = self.groups.get(group.0 as usize)?;
+    pub fn subscribe(
+        &self,
+        partition: PartitionId,
+        stream: Stream,
+    ) -> Option<watch::Receiver<EventLog>> {
+        let watermarks = self.partitions.get(partition.index())?;
         Some(match stream {
             Stream::BUILT_IN => watermarks.built_in.subscribe(),
             other => watermarks.others.lock().entry(other).or_default().subscribe(),
@@ -108,8 +113,8 @@ impl Watermarks {
     }
 
     /// Called by the state machine when the state with these counters can be read.
-    pub(super) fn publish(&self, group: GroupId, stream: Stream, log: EventLog) {
-        let Some(watermarks) = self.groups.get(group.0 as usize) else { return };
+    pub(super) fn publish(&self, partition: PartitionId, stream: Stream, log: EventLog) {
+        let Some(watermarks) = self.partitions.get(partition.index()) else { return };
         match stream {
             Stream::BUILT_IN => send_if_changed(&watermarks.built_in, log),
             other => send_if_changed(watermarks.others.lock().entry(other).or_default(), log),

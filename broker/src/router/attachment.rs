@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use ironhub_api::session::{Control, SessionReply, SessionRequest};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 
 use crate::leader::dispatch::calls::HANDOVER_TIME;
 use crate::leader::{Leader, LocalSession};
@@ -20,7 +21,7 @@ impl Attachment {
     /// if the leader has changed.
     pub(super) async fn create(
         leader: &Leader,
-        group: u32,
+        partition: PartitionId,
         target: &Target,
         request: Attach,
         port: Arc<dyn SessionPort>,
@@ -35,13 +36,13 @@ impl Attachment {
         let attempt = tokio::select! {
             biased;
             attempt = remote.attach(target.term, request) => attempt,
-            () = links.leaders.wait_for_successor(group, target, HANDOVER_TIME) => Attempt::Lost,
+            () = links.leaders.wait_for_successor(partition, target, HANDOVER_TIME) => Attempt::Lost,
         };
         match attempt {
             Attempt::Refused
             | Attempt::Lost
             | Attempt::Answered(Err(HubError::ShuttingDown | HubError::OutcomeUnknown)) => {
-                Err(HubError::NoLeader { partition: group })
+                Err(HubError::NoLeader { partition })
             }
             Attempt::Answered(Ok(reply @ SessionReply::Closed(_))) => Ok((None, reply)),
             Attempt::Answered(reply) => Ok((Some(Self::Remote(remote)), reply?)),

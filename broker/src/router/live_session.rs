@@ -106,8 +106,9 @@ impl LiveSession {
             Port::start_attempt(self, &mut inner, target)
         };
         let attach = Attach::Open(Box::new(request.clone()));
-        let PartitionSessions { leader, group, .. } = &*self.route;
-        let (attachment, reply) = Attachment::create(leader, *group, target, attach, port).await?;
+        let PartitionSessions { leader, partition, .. } = &*self.route;
+        let (attachment, reply) =
+            Attachment::create(leader, *partition, target, attach, port).await?;
         let SessionReply::Opened { connected, epoch, absence } = reply else {
             return Err(HubError::Internal(format!("unexpected reply to a login: {reply:?}")));
         };
@@ -157,8 +158,8 @@ impl LiveSession {
             let request = Attach::Resume(Box::new(state.resume.clone()));
             (request, Port::start_attempt(self, &mut inner, target))
         };
-        let PartitionSessions { leader, group, .. } = &*self.route;
-        match Attachment::create(leader, *group, target, request, port).await {
+        let PartitionSessions { leader, partition, .. } = &*self.route;
+        match Attachment::create(leader, *partition, target, request, port).await {
             Ok((Some(attachment), _)) => self.continue_with(attachment, target),
             Ok((None, SessionReply::Closed(reason))) => self.close(reason),
             Ok((None, _)) | Err(_) => Resumed::Later,

@@ -34,7 +34,7 @@ use ironhub_api::replies::status::HealthReport;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, IdSpace, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::provisioning::{Hubs, LinkedHub};
 use ironhub_domain::routing::EndpointKind;
@@ -69,14 +69,14 @@ impl Router {
     /// Starts the router of a node on its worker threads. Sessions are closed when they have had no leader for `patience`.
     pub fn start(state: Arc<HubState>, patience: Duration) -> Self {
         let leader = Leader::new(state);
-        let routes = (0..leader.partitions()).map(|partition| {
-            let route = PartitionSessions::new(leader.clone(), partition + 1, patience);
+        let routes = leader.device_partitions().map(|partition| {
+            let route = PartitionSessions::new(leader.clone(), partition, patience);
             leader.state().worker(partition).spawn(route.clone().run());
             route
         });
         Self {
             routes: Arc::new(routes.collect()),
-            waiting_room: Arc::new(WaitingRoom::new(leader.partitions())),
+            waiting_room: Arc::new(WaitingRoom::new(leader.partition_count())),
             leader,
             #[cfg(test)]
             probe: None,
@@ -105,7 +105,7 @@ impl Router {
     /// Sends a request to each node.
     pub(crate) async fn call_nodes<R: Request>(
         &self,
-        request: impl Fn(u64) -> R,
+        request: impl Fn(NodeId) -> R,
     ) -> NodeReplies<R::Reply>
     where
         Leader: Answer<R>,
@@ -144,7 +144,7 @@ impl Router {
     }
 
     fn route(&self, identity: &IdentityId) -> &Arc<PartitionSessions> {
-        &self.routes[self.leader.state().partition_of(&identity.device) as usize]
+        &self.routes[self.leader.state().partition_of(&identity.device).device_index()]
     }
 
     /// Asks all sessions of this node to end, because it stops. With `pace`, each session works until its turn.
@@ -194,7 +194,7 @@ impl Router {
 
     /// The number of device partitions.
     pub(crate) fn partitions(&self) -> u32 {
-        self.leader.partitions()
+        self.leader.partition_count()
     }
 
     /// Whether this node leads the system partition and therefore runs the tasks of the hub itself.
@@ -246,7 +246,7 @@ impl Router {
     pub(crate) async fn wait_until_known(&self, identity: &IdentityId, credential: CredentialMark) {
         if !self.is_valid(identity, credential) {
             // After a failure, the client is disconnected later and logs in again.
-            let _ = self.leader.catch_up(self.route(identity).group).await;
+            let _ = self.leader.catch_up(self.route(identity).partition).await;
         }
     }
 }
@@ -327,17 +327,17 @@ impl Router {
     }
 
     /// Whether this node would learn of the eviction of a receiver of this partition.
-    pub(crate) fn has_contact(&self, partition: u32) -> bool {
+    pub(crate) fn has_contact(&self, partition: PartitionId) -> bool {
         self.leader.event_logs().has_contact(partition)
     }
 
     /// Waits a while for [contact](Self::has_contact), and then for evictions that this node has missed.
-    pub(crate) async fn wait_for_contact(&self, partition: u32) -> Result<(), HubError> {
+    pub(crate) async fn wait_for_contact(&self, partition: PartitionId) -> Result<(), HubError> {
         self.leader.event_logs().wait_for_contact(partition).await
     }
 
     /// The device partition to which a device belongs.
-    pub(crate) fn partition_of(&self, device: &DeviceId) -> u32 {
+    pub(crate) fn partition_of(&self, device: &DeviceId) -> PartitionId {
         self.leader.state().partition_of(device)
     }
 
@@ -346,7 +346,12 @@ impl Router {
     }
 
     /// The position that receivers of this group report for the status.
-    pub(crate) fn open_cursor(&self, stream: Stream, group: &str, partition: u32) -> Arc<Cursor> {
+    pub(crate) fn open_cursor(
+        &self,
+        stream: Stream,
+        group: &str,
+        partition: PartitionId,
+    ) -> Arc<Cursor> {
         self.leader.state().cursors.open(stream, group, partition)
     }
 }

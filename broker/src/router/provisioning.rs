@@ -16,7 +16,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::device::GroupTag;
 use ironhub_domain::device_log::Client;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId};
 use ironhub_domain::provisioning::device_api::{
     DeviceAction, DeviceResponse, RegisterRequest, read_renewal,
 };
@@ -140,7 +140,7 @@ impl Router {
         let compare =
             CompareEnrollment { id: id.clone(), etag: guess.map(|enrollment| enrollment.etag) };
         let partition = self.leader.state().partition_of(id.key());
-        let lookups = &self.waiting_room.lookups[partition as usize];
+        let lookups = &self.waiting_room.lookups[partition.device_index()];
         let why = "too many requests without valid credentials wait for the leader";
         let turn = if result.is_ok() {
             None
@@ -255,7 +255,7 @@ impl Router {
         &self,
         id: Option<RegistrationId>,
         max: usize,
-    ) -> (Vec<(u64, RegistrationAttempt)>, Vec<MissingNode>) {
+    ) -> (Vec<(NodeId, RegistrationAttempt)>, Vec<MissingNode>) {
         let ask = |node| {
             let reply =
                 timeout(LOG_TIME_MAX, self.call(ListAttempts { node, id: id.clone(), max }));

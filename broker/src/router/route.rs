@@ -11,6 +11,7 @@ use ironhub_api::requests::device::Authenticate;
 use ironhub_api::session::{CloseReason, OpenSession};
 use ironhub_api::views::Connected;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -30,7 +31,7 @@ const REPLY_CHECK: Duration = Duration::from_millis(2);
 
 pub(super) struct PartitionSessions {
     pub(super) leader: Leader,
-    pub(super) group: u32,
+    pub(super) partition: PartitionId,
     /// Limits the telemetry that waits for a leader, or for a reply from another node.
     pub(super) budget: Arc<Budget>,
     /// Time after which a session without a leader is closed.
@@ -41,11 +42,11 @@ pub(super) struct PartitionSessions {
 }
 
 impl PartitionSessions {
-    pub(super) fn new(leader: Leader, group: u32, patience: Duration) -> Arc<Self> {
+    pub(super) fn new(leader: Leader, partition: PartitionId, patience: Duration) -> Arc<Self> {
         let sessions = Mutex::default();
         Arc::new(Self {
             leader,
-            group,
+            partition,
             budget: Arc::default(),
             patience,
             sessions,
@@ -66,19 +67,20 @@ impl PartitionSessions {
     ) -> Result<Connected, HubError> {
         let deadline = Instant::now() + LEADER_TIME;
         loop {
-            let target = self.leader.find_leader(self.group, Authenticate::KIND, deadline).await?;
+            let target =
+                self.leader.find_leader(self.partition, Authenticate::KIND, deadline).await?;
             // Before the login, so that no new leader is told that this node has no more sessions.
             self.sessions.lock().insert(Arc::as_ptr(session).addr(), session.clone());
             match session.open(&target, request).await {
                 Err(HubError::NoLeader { .. }) => self.remove(session),
                 opened => {
-                    if self.leader.state().links.leaders.get(self.group) != Some(target) {
+                    if self.leader.state().links.leaders.get(self.partition) != Some(target) {
                         self.wake();
                     }
                     return opened;
                 }
             }
-            self.leader.pause(self.group, &target, deadline).await?;
+            self.leader.pause(self.partition, &target, deadline).await?;
         }
     }
 
@@ -104,18 +106,18 @@ impl PartitionSessions {
         });
         let leaders = &self.leader.state().links.leaders;
         loop {
-            let Some(target) = leaders.find(self.group, self.patience).await else {
+            let Some(target) = leaders.find(self.partition, self.patience).await else {
                 self.give_up(&self.sessions());
                 let _ = timeout(
                     self.patience,
-                    leaders.wait_for(self.group, |current| current.is_some()),
+                    leaders.wait_for(self.partition, |current| current.is_some()),
                 )
                 .await;
                 continue;
             };
             tokio::select! {
                 biased;
-                () = leaders.wait_for(self.group, |current| current != Some(&target)) => {}
+                () = leaders.wait_for(self.partition, |current| current != Some(&target)) => {}
                 never = self.follow(&target) => match never {},
             }
         }
@@ -125,11 +127,12 @@ impl PartitionSessions {
         self.resume_all(target).await;
         match &target.link {
             Some(link) => drop(
-                link.outbox().send(&ToLeader::Resumed { group: self.group, term: target.term }),
+                link.outbox()
+                    .send(&ToLeader::Resumed { partition: self.partition, term: target.term }),
             ),
             None => {
                 let node = self.leader.state().links.network.node();
-                self.leader.logins().note_resumed(node, 0, self.group, target.term);
+                self.leader.logins().note_resumed(node, 0, self.partition, target.term);
             }
         }
         loop {
@@ -190,7 +193,7 @@ impl PartitionSessions {
         if !sessions.is_empty() {
             let sessions = sessions.len();
             tracing::warn!(
-                partition = self.group,
+                partition = %self.partition,
                 sessions,
                 "no leader in time; closing the sessions"
             );

@@ -260,8 +260,8 @@ impl Workload for Clients {
                 continue;
             }
             if !stored.contains_key(id) {
-                let queue = records::c2d_queue(store, group, id);
-                let twin = records::twin(store, group, id);
+                let queue = records::c2d_queue(store, group.partition(), id);
+                let twin = records::twin(store, group.partition(), id);
                 let queue = queue.map_err(|error| error.to_string())?;
                 let twin = twin.map_err(|error| error.to_string())?;
                 stored.insert(id.clone(), (queue, twin));

@@ -219,7 +219,8 @@ impl Managed {
     fn check_done(&self, group: GroupId, store: &dyn StateStore) -> Result<(), String> {
         for id in devices() {
             let identity = IdentityId::device(id.clone());
-            let twin = records::twin(store, group, &identity).map_err(|error| error.to_string())?;
+            let twin = records::twin(store, group.partition(), &identity)
+                .map_err(|error| error.to_string())?;
             let Some(twin) = twin else { continue };
             let mut desired = twin.desired.values.clone();
             desired.remove("job");
@@ -230,7 +231,7 @@ impl Managed {
             }
         }
         for job in &self.jobs {
-            let counts = records::job_counts(store, group, &job.id);
+            let counts = records::job_counts(store, group.partition(), &job.id);
             let counts = counts.map_err(|error| error.to_string())?;
             let targets = job.targets.len() as u64;
             let JobStatistics { devices, failed, succeeded, running, pending } = counts;

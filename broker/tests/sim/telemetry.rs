@@ -168,8 +168,8 @@ impl Workload for Telemetry {
                     }
                 }
                 Some(Promise::Device { id, etag }) => {
-                    let found =
-                        records::device(store, group, id).map_err(|error| error.to_string())?;
+                    let found = records::device(store, group.partition(), id)
+                        .map_err(|error| error.to_string())?;
                     if found.is_none_or(|identity| identity.etag != *etag) {
                         return Err(format!("device {id} was acknowledged but does not exist"));
                     }
@@ -209,7 +209,8 @@ fn events(group: GroupId, store: &dyn StateStore) -> Result<Vec<Event>, String> 
     let watermarks = Watermarks::new(GROUPS_MAX);
     let mut machine = PartitionMachine::new(group, watermarks.clone());
     machine.reload(group, &copy).map_err(|error| error.to_string())?;
-    let watermark = watermarks.subscribe(group, Stream::BUILT_IN).ok_or("no such group")?;
-    let reader = EventReader::new(Arc::new(copy), group, Stream::BUILT_IN, watermark);
+    let watermark =
+        watermarks.subscribe(group.partition(), Stream::BUILT_IN).ok_or("no such group")?;
+    let reader = EventReader::new(Arc::new(copy), group.partition(), Stream::BUILT_IN, watermark);
     reader.read(0, usize::MAX, usize::MAX).map_err(|error| error.to_string())
 }

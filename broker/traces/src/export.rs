@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ironhub_domain::ids::NodeId;
 use ironhub_net::outbound::Outbound;
 use metrics::{Unit, counter, describe_counter};
 use opentelemetry::KeyValue;
@@ -34,7 +35,7 @@ pub struct Collector {
     /// Maximum number of traces per second that the hub starts itself.
     pub started_per_second: u32,
     /// Id of this node.
-    pub node: u64,
+    pub node: NodeId,
 }
 
 /// The settings of the collector are not usable.

@@ -18,6 +18,7 @@ mod tests;
 use std::sync::OnceLock;
 
 use ironhub_domain::event::{D2cMessage, Event, Origin};
+use ironhub_domain::ids::PartitionId;
 use ironhub_net::outbound::Outbound;
 
 pub use export::{Collector, InvalidCollector, describe};
@@ -44,7 +45,7 @@ pub fn finish() {
 /// the message. In this case, store the returned messages instead of `messages`.
 #[inline]
 pub fn store(
-    partition: u32,
+    partition: PartitionId,
     origin: &Origin,
     messages: &[D2cMessage],
 ) -> (Spans, Option<Vec<D2cMessage>>) {
@@ -56,7 +57,7 @@ pub fn store(
 
 /// Starts the spans of events that are being sent to a destination.
 #[inline]
-pub fn deliver(partition: u32, destination: Destination<'_>, events: &[Event]) -> Spans {
+pub fn deliver(partition: PartitionId, destination: Destination<'_>, events: &[Event]) -> Spans {
     match TRACES.get() {
         None => Spans::default(),
         Some(traces) => traces.deliver(partition, destination, events),

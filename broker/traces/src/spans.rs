@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ironhub_domain::event::{D2cMessage, Event, MessageSource, Origin};
+use ironhub_domain::ids::PartitionId;
 use opentelemetry::trace::{
     Span as _, SpanContext, SpanKind, Status, TraceContextExt, Tracer, TracerProvider,
 };
@@ -70,7 +71,7 @@ impl Traces {
 
     pub(crate) fn store(
         &self,
-        partition: u32,
+        partition: PartitionId,
         origin: &Origin,
         messages: &[D2cMessage],
     ) -> (Spans, Option<Vec<D2cMessage>>) {
@@ -106,7 +107,7 @@ impl Traces {
 
     pub(crate) fn deliver(
         &self,
-        partition: u32,
+        partition: PartitionId,
         destination: Destination<'_>,
         events: &[Event],
     ) -> Spans {
@@ -158,7 +159,7 @@ impl Traces {
 /// Names of attributes are those of OpenTelemetry, if it defines them.
 fn attributes(
     operation: &'static str,
-    partition: u32,
+    partition: PartitionId,
     origin: &Origin,
     message: &D2cMessage,
 ) -> Vec<KeyValue> {

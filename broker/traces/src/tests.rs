@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ironhub_domain::event::{
     AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Event, MessageSource, Origin,
 };
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use ironhub_net::outbound::Outbound;
 use opentelemetry::trace::{SpanId, Status};
@@ -63,7 +63,8 @@ fn a_trace_of_the_hub_continues_at_the_consumer() {
     let sent = [message("a=b"), message("")];
     // The first two traces of a process can be one interval apart.
     std::thread::sleep(std::time::Duration::from_millis(110));
-    let (spans, changed) = traces.store(3, &origin(MessageSource::Telemetry), &sent);
+    let (spans, changed) =
+        traces.store(PartitionId::Device(3), &origin(MessageSource::Telemetry), &sent);
     assert!(finished(&exporter).is_empty(), "the messages are not stored yet");
     drop(spans);
     let mut events: Vec<Event> = changed.unwrap().into_iter().map(event).collect();
@@ -72,10 +73,14 @@ fn a_trace_of_the_hub_continues_at_the_consumer() {
     };
     assert_eq!(names(&events[0]), ["a", "traceparent", "Diagnostic-Id"]);
     assert_eq!(names(&events[1]), ["traceparent", "Diagnostic-Id"]);
-    drop(traces.deliver(3, Destination::Endpoint("hook"), &events));
+    drop(traces.deliver(PartitionId::Device(3), Destination::Endpoint("hook"), &events));
     // Some clients read only this property.
     events[1].message.properties.remove(0);
-    drop(traces.deliver(3, Destination::ConsumerGroup("$Default"), &events[1..]));
+    drop(traces.deliver(
+        PartitionId::Device(3),
+        Destination::ConsumerGroup("$Default"),
+        &events[1..],
+    ));
 
     let spans = finished(&exporter);
     let names: Vec<_> = spans.iter().map(|span| span.name.as_ref()).collect();
@@ -94,7 +99,8 @@ fn a_trace_of_the_hub_continues_at_the_consumer() {
 fn check_requested(properties: &str, is_traced: bool, is_changed: bool) -> Vec<SpanData> {
     let (traces, exporter) = traces(0);
     let sent = [message(properties)];
-    let (mut spans, changed) = traces.store(0, &origin(MessageSource::Telemetry), &sent);
+    let (mut spans, changed) =
+        traces.store(PartitionId::Device(0), &origin(MessageSource::Telemetry), &sent);
     spans.fail(&"refused");
     drop(spans);
     let spans = finished(&exporter);
@@ -124,10 +130,15 @@ fn messages_with_an_unknown_context_stay_as_they_are() {
     large.body = vec![0; 262_100].into();
     let telemetry = origin(MessageSource::Telemetry);
     for message in [message("Diagnostic-Id=a1b2c3d4"), message("traceparent=x"), large] {
-        assert!(traces.store(0, &telemetry, &[message]).1.is_none());
+        assert!(traces.store(PartitionId::Device(0), &telemetry, &[message]).1.is_none());
     }
-    assert!(traces.store(0, &origin(MessageSource::TwinChange), &[message("")]).1.is_none());
-    assert!(traces.store(0, &telemetry, &[message("")]).1.is_some());
+    assert!(
+        traces
+            .store(PartitionId::Device(0), &origin(MessageSource::TwinChange), &[message("")])
+            .1
+            .is_none()
+    );
+    assert!(traces.store(PartitionId::Device(0), &telemetry, &[message("")]).1.is_some());
 }
 
 /// The SDK sends spans from a thread of its own, which has no runtime.
@@ -135,10 +146,10 @@ fn messages_with_an_unknown_context_stay_as_they_are() {
 async fn spans_are_sent_to_the_collector() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}/", listener.local_addr().unwrap());
-    let collector = Collector { endpoint, started_per_second: 10, node: 1 };
+    let collector = Collector { endpoint, started_per_second: 10, node: NodeId(1) };
     let provider = export::provider(&collector, &Outbound::default()).unwrap();
     let traces = Traces::new(provider, 10);
-    drop(traces.store(0, &origin(MessageSource::Telemetry), &[message("")]));
+    drop(traces.store(PartitionId::Device(0), &origin(MessageSource::Telemetry), &[message("")]));
     let finished = tokio::task::spawn_blocking(move || traces.finish());
 
     let (mut stream, _) = listener.accept().await.unwrap();

@@ -136,7 +136,7 @@ pub enum LogError {
         segment: String,
     },
     /// The entry was compacted.
-    #[error("index {index} of group {} was compacted away", group.0)]
+    #[error("index {index} of partition {group} was compacted away")]
     Compacted {
         /// The group.
         group: GroupId,
@@ -144,7 +144,7 @@ pub enum LogError {
         index: u64,
     },
     /// The entry does not exist yet.
-    #[error("index {index} of group {} is not in the log", group.0)]
+    #[error("index {index} of partition {group} is not in the log")]
     Unavailable {
         /// The group.
         group: GroupId,

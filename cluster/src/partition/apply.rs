@@ -175,7 +175,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             }
             Err(error) => {
                 // Every replica has the same configuration here and refuses the same change.
-                tracing::warn!(group = self.id.0, index = entry.index, %error, "membership change has no effect");
+                tracing::warn!(partition = %self.id, index = entry.index, %error, "membership change has no effect");
                 Err(ProposeError::Dropped)
             }
         };
@@ -209,7 +209,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             Ok(()) => {}
             Err(StorageError::Engine { full: true, message }) => {
                 if !std::mem::replace(&mut batch.is_answered, true) {
-                    tracing::error!(group = self.id.0, %message, "no room for applied state, will try again");
+                    tracing::error!(partition = %self.id, %message, "no room for applied state, will try again");
                     let replies = batch.answers.drain(..).map(|(reply, _)| reply);
                     out.completions
                         .extend(replies.map(|reply| (reply, Err(ProposeError::OutcomeUnknown))));

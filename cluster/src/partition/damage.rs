@@ -14,7 +14,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             if let Some((_, group)) = self.running(id)
                 && !std::mem::replace(&mut group.is_damaged, true)
             {
-                tracing::error!(group = id.0, replica = %group.replica, "this partition has damaged data on this node");
+                tracing::error!(partition = %id, replica = %group.replica, "this partition has damaged data on this node");
             }
         }
     }

@@ -209,7 +209,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             Event::View(group, index, reply) => self.engine.view_at(group, index, reply),
             Event::Create(group, replica, machine) => {
                 if !self.engine.create(group, replica, *machine) {
-                    tracing::warn!(group = group.0, %replica, "this node already has a replica");
+                    tracing::warn!(partition = %group, %replica, "this node already has a replica");
                 }
             }
             Event::Destroy(group, replica) => self.engine.destroy(group, replica),
@@ -305,7 +305,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         }
         for (group, leadership) in out.leadership {
             tracing::debug!(
-                group = group.0,
+                partition = %group,
                 term = leadership.term,
                 leader = leadership.leader.map(|node| node.0),
                 leading = leadership.leading,

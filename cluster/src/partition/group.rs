@@ -314,7 +314,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let applied = Applied::load(self.id, &*state)?;
         let known = self.shared.log.group(self.id).unwrap_or_default();
         let plan = super::recovery::restore(self.id, known, applied, &*self.shared.log)?;
-        tracing::info!(group = self.id.0, index = plan.applied.index, "snapshot installed");
+        tracing::info!(partition = %self.id, index = plan.applied.index, "snapshot installed");
         crate::metrics::count_snapshot();
         self.abandon_waiters(out);
         self.machine.reload(self.id, &*state)?;

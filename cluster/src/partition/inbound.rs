@@ -69,7 +69,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     /// Passes a message to Raft. With `refuses_lead`, the replica ignores a request to take over the leadership.
     pub(crate) fn step(&mut self, from: NodeId, payload: &[u8], refuses_lead: bool) {
         let Ok(mut message) = Message::decode(payload) else {
-            tracing::warn!(group = self.id.0, from = from.0, "cannot decode a message");
+            tracing::warn!(partition = %self.id, from = from.0, "cannot decode a message");
             return;
         };
         if message.get_msg_type() == MessageType::MsgHeartbeat
@@ -78,7 +78,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             message.commit = message.commit.min(self.raft.raft.raft_log.last_index());
         }
         if let Err(why) = self.check(from, &message) {
-            tracing::debug!(group = self.id.0, from = from.0, kind = ?message.msg_type, "message ignored: {why}");
+            tracing::debug!(partition = %self.id, from = from.0, kind = ?message.msg_type, "message ignored: {why}");
             return;
         }
         match message.get_msg_type() {
@@ -101,7 +101,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             _ => {}
         }
         if let Err(error) = self.raft.step(message) {
-            tracing::debug!(group = self.id.0, from = from.0, %error, "message refused");
+            tracing::debug!(partition = %self.id, from = from.0, %error, "message refused");
         }
         self.pin_election_timeout();
     }

@@ -121,9 +121,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         successors.sort_unstable();
         match successors.first() {
             Some((.., successor)) => {
-                let group = self.id.0;
                 let to = successor.node().0;
-                tracing::debug!(group, to, why = ?reason,  "handing the leadership over");
+                tracing::debug!(partition = %self.id, to, why = ?reason, "handing the leadership over");
                 self.leader_transfer.tried.push(*successor);
                 self.raft.transfer_leader(successor.0);
             }

@@ -57,10 +57,7 @@ impl Applied {
     fn parse_row(group: GroupId, value: Option<Vec<u8>>) -> Result<Option<Self>, StorageError> {
         let Some(value) = value else { return Ok(None) };
         Self::decode(&value).map(Some).ok_or_else(|| {
-            StorageError::Damaged(format!(
-                "applied record of partition {} does not decode",
-                group.0
-            ))
+            StorageError::Damaged(format!("applied record of partition {group} does not decode"))
         })
     }
 

@@ -90,7 +90,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         for (id, machine) in machines {
             let slot = engine.slot(id);
             if !matches!(engine.slots[slot].replica, Replica::Absent) {
-                return Err(NodeError::Config(format!("partition {} is given twice", id.0)));
+                return Err(NodeError::Config(format!("partition {id} is given twice")));
             }
             let node = engine.shared.config.node;
             let (replica, plan) = match known.get(&id) {
@@ -252,7 +252,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 
     pub(super) fn fail_replica(&mut self, slot: usize, replica: ReplicaId, error: ReplicaError) {
         let id = self.slots[slot].id;
-        tracing::error!(group = id.0, %replica, %error, "this partition has stopped on this node");
+        tracing::error!(partition = %id, %replica, %error, "this partition has stopped on this node");
         crate::metrics::count_replica_failure();
         let error = Arc::new(error);
         self.out.failed.push((id, Arc::clone(&error)));

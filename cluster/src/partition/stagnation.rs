@@ -35,7 +35,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             return false;
         }
         tracing::warn!(
-            group = self.id.0,
+            partition = %self.id,
             "the other nodes answer heartbeats, but receive no log entries; this node steps down. Check its network"
         );
         self.step_down();

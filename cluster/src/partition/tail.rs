@@ -245,7 +245,7 @@ impl Storage for TailStorage {
             Err(LogError::Compacted { .. }) => Err(raft::Error::Store(StorageError::Compacted)),
             // The follower gets a snapshot instead. This replica can continue without the entry.
             Err(error) if is_for_follower => {
-                tracing::error!(group = self.group.0, %error, "cannot read log entries for a follower");
+                tracing::error!(partition = %self.group, %error, "cannot read log entries for a follower");
                 Err(raft::Error::Store(StorageError::Compacted))
             }
             Err(error) => Err(self.record_failure(error)),

@@ -81,7 +81,7 @@ pub(super) fn flush_state<M: StateMachine>(
                 for (group, index) in groups {
                     if let Err(error) = log.compact(group, index) {
                         // The replica was removed meanwhile.
-                        tracing::debug!(group = group.0, index, %error, "log not truncated");
+                        tracing::debug!(partition = %group, index, %error, "log not truncated");
                     }
                 }
             }

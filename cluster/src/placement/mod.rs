@@ -3,12 +3,14 @@
 mod balance;
 mod reconcile;
 
+use ironhub_ids::PartitionId;
+
 pub use balance::{Lead, Move, MoveReason, NodeCondition, balance};
 pub use reconcile::{Action, NodeReplica, ReplicaState, reconcile};
 
-/// Returns the device partition (0..) of a key. The hash must never change, because stored records are found through
+/// Returns the device partition of a key. The hash must never change, because stored records are found through
 /// it: FNV-1a with 64 bits, and the finalizer of SplitMix64 so that short keys spread evenly.
-pub fn partition_of(key: &[u8], partitions: u32) -> u32 {
+pub fn partition_of(key: &[u8], partitions: u32) -> PartitionId {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for byte in key {
         hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
@@ -17,7 +19,7 @@ pub fn partition_of(key: &[u8], partitions: u32) -> u32 {
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^= hash >> 31;
     // The remainder is below `partitions`, so it fits.
-    (hash % u64::from(partitions.max(1))) as u32
+    PartitionId::Device((hash % u64::from(partitions.max(1))) as u32)
 }
 
 #[cfg(test)]
@@ -29,7 +31,7 @@ mod tests {
         // Changing these would send stored devices to partitions that do not hold them.
         let got: Vec<u32> = ["dev1", "dev2", "", "sensor-0001"]
             .iter()
-            .map(|k| partition_of(k.as_bytes(), 32))
+            .map(|k| partition_of(k.as_bytes(), 32).number().unwrap())
             .collect();
         assert_eq!(got, FROZEN);
     }
@@ -40,7 +42,7 @@ mod tests {
     fn keys_spread_evenly() {
         let mut counts = [0u32; 32];
         for n in 0..32_000 {
-            counts[partition_of(format!("device-{n}").as_bytes(), 32) as usize] += 1;
+            counts[partition_of(format!("device-{n}").as_bytes(), 32).device_index()] += 1;
         }
         assert!(counts.iter().all(|c| (850..1150).contains(c)), "{counts:?}");
     }

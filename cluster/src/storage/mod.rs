@@ -28,7 +28,7 @@ pub enum StorageError {
     #[error("state record is damaged: {0}")]
     Damaged(String),
     /// This node does not lead the partition, so its state here may be old.
-    #[error("partition {} has no leader", _0.0)]
+    #[error("partition {0} has no leader")]
     NoLeader(GroupId),
 }
 

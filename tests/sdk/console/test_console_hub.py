@@ -76,12 +76,7 @@ def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
         owner.sees('$twin.tags.ring is "stable"')
         owner.sees("The consumer group $default has read it.")
         partition = json.loads(run(hub, "message", "trace", device.id, "m-1", "--json").stdout)["partition"]
-        [listed] = [
-            it["id"]
-            for it in json.loads(run(hub, "cluster", "status", "--json").stdout)["partitions"]
-            if it.get("event_partition") == str(partition)
-        ]
-        owner.sees(f"in event partition {partition}. The cluster page calls it partition {listed}.")
+        owner.sees(f"in partition {partition}.")
         owner.check("why")
         assert "alerts\twaiting\tHTTP status 503" in run(hub, "message", "trace", device.id, "m-1").stdout
         server.answers = lambda number, events: 200

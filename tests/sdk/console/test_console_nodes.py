@@ -79,7 +79,7 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
                 process.kill()
         person.sees("Do not stop another node now.", "h1")
         person.sees("Node 3 is down since")
-        person.sees("The hub stops: partition 0 would have 1 of 3 replicas")
+        person.sees("The hub stops: partition system would have 1 of 3 replicas")
         expect(person.page.get_by_role("button", name="Drain node 2")).to_be_disabled()
         person.check("cluster")
         until(

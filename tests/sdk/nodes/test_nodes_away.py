@@ -39,8 +39,8 @@ def devices(hub):
 
 @pytest.fixture
 def roles(hub, devices):
-    """The number of the node that leads partition 1, and those of the other nodes."""
-    number = until(lambda: leader(hub.nodes, 1), "a leader of partition 1").number
+    """The number of the node that leads the first device partition, and those of the other nodes."""
+    number = until(lambda: leader(hub.nodes, 1), "a leader of the first device partition").number
     yield number, [other for other in NUMBERS if other != number]
     hub.start()
 

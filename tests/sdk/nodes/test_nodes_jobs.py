@@ -1,4 +1,4 @@
-"""Jobs and imports continue when the leader of partition 0 moves or dies, and handle each device once."""
+"""Jobs and imports continue when the leader of the system partition moves or dies, and handle each device once."""
 
 import itertools
 import json

@@ -250,7 +250,7 @@ def test_all_nodes_present_the_certificate_of_a_new_authority(hub, device):
 
 
 async def test_paused_node_accepts_no_message_of_a_policy_that_was_deleted_meanwhile(hub, device):
-    number = until(lambda: leader(hub.nodes, 0), "a leader of partition 0").number
+    number = until(lambda: leader(hub.nodes, 0), "a leader of the system partition").number
     paused, registry = number % 3 + 1, hub.at(number).registry
     key = registry.request("PUT", "/policies/paused", {"rights": "ServiceConnect"}).json["primaryKey"]
     connection = await Amqp.connect(hub.at(paused))

@@ -20,7 +20,7 @@ from waiting import until
 from webhook import Webhook
 
 HUB = ChosenNodesHub
-# All devices are in partition 1.
+# All devices are in the only device partition, whose `id` in the status is 1.
 HUB_PARTITIONS = 1
 PAHO, PYTHON, AMQP = (BY_NAME[name] for name in ("paho-mqtt", "python-mqtt", "node-amqp"))
 # The steps of each client before the move, and again after it.

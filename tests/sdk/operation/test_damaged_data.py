@@ -20,7 +20,7 @@ def test_hub_without_its_system_partition_says_what_to_do(tmp_path, divisor):
             table[len(table) // divisor] ^= 0xFF
             (hub.data / "state" / name).write_bytes(table)
         hub.start(wait=False)
-        until(lambda: "partition 0 has stopped on this node" in hub.admin("/health/ready")[1], hub.tail)
+        until(lambda: "partition system has stopped on this node" in hub.admin("/health/ready")[1], hub.tail)
         assert hub.admin("/health/ready")[0] == 503 and hub.alive()
         status = subprocess.run(
             [os.environ["IRONHUB_BIN"], "cluster", "status", "--data-dir", hub.data],

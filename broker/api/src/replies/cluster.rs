@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Resources;
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
@@ -31,7 +32,7 @@ pub enum Readiness {
 /// A member of the hub.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    pub id: u64,
+    pub id: NodeId,
     /// Without a port. Empty if the node is locked out.
     pub address: String,
     pub zone: String,
@@ -51,9 +52,9 @@ pub struct NodeStatus {
     /// The number of partitions that it leads.
     pub leaders: usize,
     /// The nodes that it cannot reach.
-    pub unreachable: BTreeSet<u64>,
+    pub unreachable: BTreeSet<NodeId>,
     /// The nodes to which the network loses large packets.
-    pub loses_large_packets: BTreeSet<u64>,
+    pub loses_large_packets: BTreeSet<NodeId>,
     /// Copies of files that it has yet to fetch.
     pub missing_files: u64,
     /// Files of which it has found no intact copy on any node.
@@ -106,24 +107,26 @@ pub struct NodeDetails {
     pub obstacle: Option<String>,
 }
 
-/// The replicas of a partition. The sets contain ids of nodes.
+/// The replicas of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PartitionStatus {
-    pub id: u32,
-    /// Its id for Event Hubs clients. `None` for the system partition.
+    pub name: PartitionId,
+    /// For scripts only: the position in the list of partitions.
+    pub id: usize,
+    /// For scripts only: the name of a device partition. `None` for the system partition.
     #[serde(deserialize_with = "Option::deserialize")]
     pub event_partition: Option<String>,
     #[serde(deserialize_with = "Option::deserialize")]
-    pub leader: Option<u64>,
+    pub leader: Option<NodeId>,
     /// The replicas with a vote.
-    pub replicas: BTreeSet<u64>,
-    pub learners: BTreeSet<u64>,
+    pub replicas: BTreeSet<NodeId>,
+    pub learners: BTreeSet<NodeId>,
     /// The replicas that lag or do not answer.
-    pub behind: BTreeSet<u64>,
+    pub behind: BTreeSet<NodeId>,
     /// A running node has yet to confirm the last change of the replicas.
     pub changing: bool,
     /// The replicas that have stopped with an error.
-    pub failed: BTreeSet<u64>,
+    pub failed: BTreeSet<NodeId>,
     pub term: u64,
     pub applied_index: u64,
 }
@@ -133,35 +136,35 @@ impl ClusterStatus {
         self.hub == Readiness::Ready
     }
 
-    pub fn node(&self, id: u64) -> Option<&NodeStatus> {
+    pub fn node(&self, id: NodeId) -> Option<&NodeStatus> {
         self.nodes.iter().find(|node| node.id == id)
     }
 
     /// All nodes except this one.
-    pub fn others(&self, id: u64) -> impl Iterator<Item = &NodeStatus> {
+    pub fn others(&self, id: NodeId) -> impl Iterator<Item = &NodeStatus> {
         self.nodes.iter().filter(move |node| node.id != id)
     }
 
-    pub fn nodes_in(&self, state: NodeState) -> Vec<u64> {
+    pub fn nodes_in(&self, state: NodeState) -> Vec<NodeId> {
         self.nodes.iter().filter(|node| node.state == state).map(|node| node.id).collect()
     }
 
-    pub fn leader_of(&self, partition: u32) -> Option<u64> {
-        self.partitions.iter().find(|status| status.id == partition)?.leader
+    pub fn leader_of(&self, partition: PartitionId) -> Option<NodeId> {
+        self.partitions.iter().find(|status| status.name == partition)?.leader
     }
 
     /// Whether a node leads any partition.
-    pub fn is_leader(&self, node: u64) -> bool {
+    pub fn is_leader(&self, node: NodeId) -> bool {
         self.partitions.iter().any(|partition| partition.leader == Some(node))
     }
 
     /// Whether the hub works without a device partition, because that has no leader.
-    pub fn is_lost(&self, partition: u32) -> bool {
-        self.is_ready() && partition > 0 && self.leader_of(partition).is_none()
+    pub fn is_lost(&self, partition: PartitionId) -> bool {
+        self.is_ready() && partition != PartitionId::System && self.leader_of(partition).is_none()
     }
 
     /// Why the hub would stop with this node. `None` if the node can stop.
-    pub fn find_obstacle(&self, node: u64) -> Option<String> {
+    pub fn find_obstacle(&self, node: NodeId) -> Option<String> {
         let Some(own) = self.node(node) else { return Some(format!("the hub has no node {node}")) };
         // A hub of one node always stops with it, so there is nothing to wait for.
         if self.nodes.len() == 1 {
@@ -173,13 +176,13 @@ impl ClusterStatus {
             (NodeState::Draining, Some(own)) => other.stop_turn.is_none_or(|turn| turn > own),
             (NodeState::Draining, None) | (NodeState::Down, _) => false,
         });
-        let staying: BTreeSet<u64> = staying.map(|other| other.id).collect();
+        let staying: BTreeSet<NodeId> = staying.map(|other| other.id).collect();
         if self.others(node).any(|other| !other.unreachable.is_disjoint(&staying)) {
             return Some("the other nodes cannot reach each other".into());
         }
-        for PartitionStatus { id, replicas, behind, .. } in &self.partitions {
+        for PartitionStatus { name, replicas, behind, .. } in &self.partitions {
             let current = replicas.difference(behind).filter(|voter| **voter != node);
-            let (left, leaving): (Vec<u64>, Vec<u64>) =
+            let (left, leaving): (Vec<NodeId>, Vec<NodeId>) =
                 current.partition(|voter| staying.contains(voter));
             let (left, all) = (left.len(), replicas.len());
             let needed = all / 2 + 1;
@@ -191,7 +194,7 @@ impl ClusterStatus {
                 return Some(match drained.filter(|_| left + 1 == needed) {
                     Some(other) => format!("node {other} is drained; undrain or restart it first"),
                     None => format!(
-                        "partition {id} would have {left} of {all} replicas, and needs {needed}"
+                        "partition {name} would have {left} of {all} replicas, and needs {needed}"
                     ),
                 });
             }
@@ -205,7 +208,7 @@ impl ClusterStatus {
     /// Adds the obstacle and the resources of each node.
     pub fn with_details(
         self,
-        resources: impl Fn(u64) -> Option<Resources>,
+        resources: impl Fn(NodeId) -> Option<Resources>,
     ) -> ClusterStatus<NodeDetails> {
         let nodes = self.nodes.iter().map(|node| NodeDetails {
             status: node.clone(),
@@ -224,12 +227,12 @@ impl ClusterStatus {
 /// `POST /cluster/partitions/{id}/verify`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReplicaComparison {
-    pub id: u32,
+    pub name: PartitionId,
     /// The log index at which the replicas were compared.
     pub index: u64,
     pub equal: bool,
     /// By node. Empty if the replicas could not be compared.
-    pub digests: BTreeMap<u64, String>,
+    pub digests: BTreeMap<NodeId, String>,
     /// Empty if they are equal.
     pub reason: String,
 }
@@ -246,7 +249,7 @@ pub struct FileVerification {
 /// The copies of files that one node has read.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct VerifiedFiles {
-    pub id: u64,
+    pub id: NodeId,
     pub checked: u64,
     /// They were missing or damaged, and are intact now.
     pub repaired: u64,
@@ -259,9 +262,9 @@ pub struct VerifiedFiles {
 /// The result of `ironhub cluster recover`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Recovery {
-    pub node: u64,
+    pub node: NodeId,
     /// The nodes that can return only with an empty data directory.
-    pub lost_nodes: Vec<u64>,
+    pub lost_nodes: Vec<NodeId>,
     /// False if nothing was changed.
     pub recovered: bool,
     pub partitions: Vec<PartitionCopy>,
@@ -270,8 +273,7 @@ pub struct Recovery {
 /// The copy of a partition on a stopped node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PartitionCopy {
-    pub id: u32,
-    pub event_partition: Option<String>,
+    pub name: PartitionId,
     /// The index of the last log entry.
     pub index: u64,
     /// The term of that entry.

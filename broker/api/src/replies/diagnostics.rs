@@ -1,6 +1,7 @@
 //! The replies of the device log and of `/logLevel` (docs/start/troubleshooting.md).
 
 use ironhub_domain::device_log::{Entry, Report};
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +36,7 @@ pub struct LogEntry {
     pub time: UnixMs,
     pub first_time: UnixMs,
     pub count: u64,
-    pub node: u64,
+    pub node: NodeId,
     pub event: String,
     pub cause: String,
     /// False for a normal connect or disconnect.
@@ -51,7 +52,7 @@ pub struct LogEntry {
 
 impl LogEntry {
     /// Describes an entry in the log of a node.
-    pub fn new(node: u64, entry: &Entry) -> Self {
+    pub fn new(node: NodeId, entry: &Entry) -> Self {
         let Report { event, cause, identity, client, .. } = &entry.report;
         let identity = identity.as_ref();
         Self {
@@ -84,7 +85,7 @@ pub struct LogLevels {
 /// The log level of one node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeLogLevel {
-    pub node: u64,
+    pub node: NodeId,
     pub filter: String,
     /// The filter with which the node started.
     pub default: String,

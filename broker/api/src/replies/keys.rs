@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +15,7 @@ pub struct KeyList {
     pub keys: Vec<KeyStatus>,
     /// After a lock-out: the nodes that must join again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub locked_out: Option<Vec<u64>>,
+    pub locked_out: Option<Vec<NodeId>>,
     /// These nodes have not said which clients use an old key.
     pub missing_nodes: Vec<MissingNode>,
 }
@@ -41,7 +42,7 @@ pub struct KeyStatus {
 pub struct OldKey {
     pub created: Option<UnixMs>,
     /// The nodes that need the old `node-ca`.
-    pub nodes: Vec<u64>,
+    pub nodes: Vec<NodeId>,
     /// The last request that was signed with the old `storage` key.
     pub last_used: Option<UnixMs>,
 }

@@ -11,6 +11,7 @@ pub mod diagnostics;
 pub mod keys;
 pub mod status;
 
+use ironhub_domain::ids::NodeId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,7 @@ use crate::wire::{Malformed, Payload, Schema, Value};
 /// A node whose part of a reply is missing.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MissingNode {
-    pub node: u64,
+    pub node: NodeId,
     pub reason: String,
 }
 

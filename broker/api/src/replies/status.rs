@@ -1,5 +1,6 @@
 //! The replies of `/status` (docs/features/console.md), and the health of endpoints.
 
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::monitor::{Figures, Problem};
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
@@ -78,7 +79,7 @@ pub struct HubChange {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeEvent {
     pub time: UnixMs,
-    pub node: u64,
+    pub node: NodeId,
     pub state: NodeState,
 }
 

@@ -1,7 +1,7 @@
 //! Requests about the live sessions of devices and modules.
 
 use ironhub_domain::device_log::Client;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::time::UnixMs;
 
 use crate::Place;
@@ -30,7 +30,7 @@ message!(ConnectionPage { 1 connections, 2 last });
 
 request! {
     /// Lists the connections of at most `max` devices of a partition, with those of their modules.
-    130 ListConnections { 1 partition: u32, 2 after: Option<DeviceId>, 3 max: usize } -> ConnectionPage,
+    130 ListConnections { 1 partition: PartitionId, 2 after: Option<DeviceId>, 3 max: usize } -> ConnectionPage,
     Read at |request| Place::Partition(request.partition);
 
     /// Returns the connections of a device and its modules.

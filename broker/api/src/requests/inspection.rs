@@ -2,7 +2,7 @@
 //! API (docs/features/console.md), so that nodes can pass on members that they do not know.
 
 use ironhub_domain::event::MessageKey;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::time::UnixMs;
 use serde_json::Value;
@@ -44,8 +44,8 @@ pub struct Position {
     pub stream: Stream,
     /// The consumer group in lower case. Empty for the deliveries to a webhook or storage endpoint.
     pub group: String,
-    /// The partition, starting at 0.
-    pub partition: u32,
+    /// A device partition.
+    pub partition: PartitionId,
     /// The events from this sequence number up to `next` were passed on.
     pub first: u64,
     /// See `first`.
@@ -104,7 +104,7 @@ request! {
     } -> Value, Repeatable at |request| Place::Device(&request.device);
 
     /// Reads all event logs of a partition backward, for about a second at most.
-    176 FindMessages { 1 partition: u32, 2 search: Search } -> SearchResult,
+    176 FindMessages { 1 partition: PartitionId, 2 search: Search } -> SearchResult,
         Read at |request| Place::Partition(request.partition);
 
     /// Returns a message with the results of its routes and deliveries, or null if the hub does not have it.
@@ -115,10 +115,10 @@ request! {
     178 ListC2d { 1 device: DeviceId } -> Value, Read at |request| Place::Device(&request.device);
 
     /// Returns the positions of the receivers and deliveries of a node, in one partition or in all.
-    179 GetPositions { 1 node: u64, 2 partition: Option<u32> } -> Vec<Position>,
+    179 GetPositions { 1 node: NodeId, 2 partition: Option<PartitionId> } -> Vec<Position>,
         Repeatable at |request| Place::Node(request.node);
 
     /// Returns what a node remembers about the deliveries of a message.
-    180 GetReceipts { 1 node: u64, 2 key: MessageKey } -> Vec<Receipt>,
+    180 GetReceipts { 1 node: NodeId, 2 key: MessageKey } -> Vec<Receipt>,
         Repeatable at |request| Place::Node(request.node);
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 
 use crate::Place;
@@ -35,9 +36,9 @@ pub struct EndpointHealth {
     /// The last failed attempt, with its error.
     pub failed: Option<(UnixMs, String)>,
     /// Number of waiting messages in each partition that the node leads.
-    pub backlog: BTreeMap<u32, u64>,
+    pub backlog: BTreeMap<PartitionId, u64>,
     /// Partitions whose last attempt failed.
-    pub failing: Vec<u32>,
+    pub failing: Vec<PartitionId>,
     /// When the node began to count.
     pub since: UnixMs,
     /// The first failed attempt after the last time at which no partition failed.
@@ -77,17 +78,17 @@ message!(HttpResponse { 1 status, 2 headers, 3 body });
 
 request! {
     /// Renews the lease of a node on the facts of the hub. Returns the version that it must have in force.
-    160 RenewFacts { 1 node: u64 } -> FactsVersion, Read at |_| Place::Hub;
+    160 RenewFacts { 1 node: NodeId } -> FactsVersion, Read at |_| Place::Hub;
 
     /// Returns when this version of the facts, or a later one, is in force on a node.
-    161 LoadFacts { 1 node: u64, 2 version: FactsVersion } -> (), Repeatable at |request| Place::Node(request.node);
+    161 LoadFacts { 1 node: NodeId, 2 version: FactsVersion } -> (), Repeatable at |request| Place::Node(request.node);
 
     /// Returns the counters of the deliveries to an endpoint.
-    162 GetEndpointHealth { 1 node: u64, 2 endpoint: String } -> EndpointHealth,
+    162 GetEndpointHealth { 1 node: NodeId, 2 endpoint: String } -> EndpointHealth,
         Repeatable at |request| Place::Node(request.node);
 
     /// Returns which clients use old and new keys.
-    163 GetKeyUse { 1 node: u64, 2 devices: Vec<String> } -> KeyUse,
+    163 GetKeyUse { 1 node: NodeId, 2 devices: Vec<String> } -> KeyUse,
         Repeatable at |request| Place::Node(request.node);
 
     /// Executes an operation of the REST API that needs the files or the memory of the system partition's leader.

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use bytes::Bytes;
 use ironhub_domain::device_log::Client;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::provisioning::device_api::RegisterRequest;
 use ironhub_domain::provisioning::{
     Enrollment, EnrollmentId, EnrollmentKind, JsonText, LinkedHub, Refusal, Registration,
@@ -131,10 +131,10 @@ request! {
     /// Lists up to `max` enrollments of a partition, and returns the key after which more may follow.
     205 ListEnrollments {
         /// `None` lists the groups.
-        1 partition: Option<u32>,
+        1 partition: PartitionId,
         2 after: Option<String>,
         3 max: usize,
-    } -> (Vec<EnrollmentView>, Option<String>), Read at |request| request.partition.map_or(Place::Hub, Place::Partition);
+    } -> (Vec<EnrollmentView>, Option<String>), Read at |request| Place::leader_of(request.partition);
 
     /// Reads a registration.
     206 GetRegistration { 1 id: RegistrationId } -> Registration, Read at |request| Place::Device(request.id.key());
@@ -143,7 +143,7 @@ request! {
     207 DeleteRegistration { 1 id: RegistrationId, 2 if_match: IfMatch } -> (), Change at |request| Place::Device(request.id.key());
 
     /// Like [`ListEnrollments`], for all registrations or those of a group. A page can be empty although more follow.
-    208 ListRegistrations { 1 partition: u32, 2 group: Option<RegistrationId>, 3 after: Option<String>, 4 max: usize }
+    208 ListRegistrations { 1 partition: PartitionId, 2 group: Option<RegistrationId>, 3 after: Option<String>, 4 max: usize }
         -> (Vec<Registration>, Option<String>), Read at |request| Place::Partition(request.partition);
 
     /// Revokes the issued certificate with this serial number, or all, and closes the connections that use them.
@@ -163,7 +163,7 @@ request! {
     213 CountProvisioning {} -> ProvisioningCounts, Read at |_| Place::Here;
 
     /// Returns the newest `max` entries of a node's log of registrations, or those with one id.
-    214 ListAttempts { 1 node: u64, 2 id: Option<RegistrationId>, 3 max: usize } -> Vec<RegistrationAttempt>,
+    214 ListAttempts { 1 node: NodeId, 2 id: Option<RegistrationId>, 3 max: usize } -> Vec<RegistrationAttempt>,
         Repeatable at |request| Place::Node(request.node);
 }
 

@@ -2,6 +2,7 @@
 //! the current state of its event logs.
 
 use ironhub_domain::event::{Event, StartPosition};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{EventLog, Stream};
 
 use crate::Place;
@@ -23,19 +24,19 @@ pub struct ReceiverKey {
     log: u32,
     /// In lower case.
     group: String,
-    partition: u32,
+    partition: PartitionId,
 }
 
 message!(ReceiverKey { 1 log, 2 group, 3 partition });
 
 impl ReceiverKey {
     /// The key of a partition of the event log with this number.
-    pub fn new(log: u32, group: &str, partition: u32) -> Self {
+    pub fn new(log: u32, group: &str, partition: PartitionId) -> Self {
         Self { log, group: group.to_ascii_lowercase(), partition }
     }
 
-    /// The partition, starting at 0.
-    pub fn partition(&self) -> u32 {
+    /// A device partition.
+    pub fn partition(&self) -> PartitionId {
         self.partition
     }
 }
@@ -65,14 +66,14 @@ request! {
         Repeatable at |request| Place::Partition(request.key.partition);
 
     /// Returns the counters of an event log.
-    172 GetEventLog { 1 partition: u32, 2 stream: Stream } -> EventLog,
+    172 GetEventLog { 1 partition: PartitionId, 2 stream: Stream } -> EventLog,
         Read at |request| Place::Partition(request.partition);
 
     /// Returns the sequence number of the first event for a receiver with this start position.
-    173 FindPosition { 1 partition: u32, 2 stream: Stream, 3 position: StartPosition } -> u64,
+    173 FindPosition { 1 partition: PartitionId, 2 stream: Stream, 3 position: StartPosition } -> u64,
         Read at |request| Place::Partition(request.partition);
 
     /// Reads events from `sequence` on, about `bytes_max` bytes. At the end of the log, waits up to a second.
-    174 ReadEvents { 1 partition: u32, 2 stream: Stream, 3 sequence: u64, 4 bytes_max: usize } -> Vec<Event>,
+    174 ReadEvents { 1 partition: PartitionId, 2 stream: Stream, 3 sequence: u64, 4 bytes_max: usize } -> Vec<Event>,
         Repeatable at |request| Place::Partition(request.partition);
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::blob::{BlobCommand, BlobOutcome, BlobRefusal};
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::Job;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::notice::NoticeKind;
@@ -17,9 +17,9 @@ use crate::Place;
 use crate::views::{Connected, Credentials, DeviceView};
 
 request! {
-    /// Returns the log index that includes all acknowledged changes of a partition. Group 0 is the system partition.
-    140 GetAppliedIndex { 1 group: u32 } -> u64,
-        Read at |request| request.group.checked_sub(1).map_or(Place::Hub, Place::Partition);
+    /// Returns the log index that includes all acknowledged changes of a partition.
+    140 GetAppliedIndex { 1 partition: PartitionId } -> u64,
+        Read at |request| Place::leader_of(request.partition);
 
     /// Creates or updates a device whose parent the caller has checked.
     141 StoreDevice { 1 mode: PutMode, 2 request: DeviceRequest } -> DeviceView,
@@ -39,7 +39,7 @@ request! {
 
     /// Closes the sessions of the children of an edge device in one partition whose gateway may no longer connect them.
     /// Returns the scopes of the children that are edge devices.
-    145 ReviewChildren { 1 partition: u32, 2 scope: String } -> Vec<String>,
+    145 ReviewChildren { 1 partition: PartitionId, 2 scope: String } -> Vec<String>,
         Repeatable at |request| Place::Partition(request.partition);
 
     /// Sends a method call to the live session, and waits for the response.
@@ -59,7 +59,7 @@ request! {
         Repeatable at |request| Place::Device(&request.identity.device);
 
     /// Adds or updates rows of a job. Returns the last row if more follow.
-    148 ChangeJobRows { 1 partition: u32, 2 command: JobCommand } -> Option<IdentityId>,
+    148 ChangeJobRows { 1 partition: PartitionId, 2 command: JobCommand } -> Option<IdentityId>,
         Repeatable at |request| Place::Partition(request.partition);
 
     /// Stores the lifecycle event of a job in the partition of `key`.
@@ -67,18 +67,18 @@ request! {
         Change at |request| Place::Device(&request.key);
 
     /// Deletes feedback or file upload notifications.
-    150 DropNotices { 1 partition: u32, 2 kind: NoticeKind, 3 sequences: Vec<u64> } -> (),
+    150 DropNotices { 1 partition: PartitionId, 2 kind: NoticeKind, 3 sequences: Vec<u64> } -> (),
         Repeatable at |request| Place::Partition(request.partition);
 
     /// Deletes the event log of a deleted endpoint.
-    151 DeleteEventLog { 1 partition: u32, 2 stream: Stream } -> (),
+    151 DeleteEventLog { 1 partition: PartitionId, 2 stream: Stream } -> (),
         Repeatable at |request| Place::Partition(request.partition);
 
     /// Changes a container or a blob.
-    152 ChangeBlob { 1 partition: u32, 2 command: BlobCommand } -> Result<BlobOutcome, BlobRefusal>,
+    152 ChangeBlob { 1 partition: PartitionId, 2 command: BlobCommand } -> Result<BlobOutcome, BlobRefusal>,
         Change at |request| Place::Partition(request.partition);
 
     /// Returns the last activity of those of the identities whose records do not have it yet.
-    153 GetRecentActivity { 1 partition: u32, 2 identities: Vec<IdentityId> } -> Vec<(IdentityId, UnixMs)>,
+    153 GetRecentActivity { 1 partition: PartitionId, 2 identities: Vec<IdentityId> } -> Vec<(IdentityId, UnixMs)>,
         Repeatable at |request| Place::Partition(request.partition);
 }

@@ -2,7 +2,7 @@
 
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::ConfigurationItem;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob};
 use ironhub_domain::job::{Job, JobEvent, JobId, JobStatistics, JobType, TwinJob};
 use ironhub_domain::method::{MethodAnswer, MethodCall};
@@ -56,8 +56,8 @@ request! {
 
     /// Returns unfinished targets of a job in one partition, and the position at which to continue if there are more.
     99 ListUnfinished {
-        /// The partition, starting at 0.
-        1 partition: u32,
+        /// A device partition.
+        1 partition: PartitionId,
         /// The job.
         2 job: JobId,
         /// Starts after this identity.
@@ -83,8 +83,8 @@ request! {
 
     /// Returns some identities of a partition with their twins, in the order of the device ids.
     111 ReadEntries {
-        /// The partition, starting at 0.
-        1 partition: u32,
+        /// A device partition.
+        1 partition: PartitionId,
         /// Starts after this device.
         2 after: Option<DeviceId>,
     } -> RegistryEntries, Read at |request| Place::Partition(request.partition);

@@ -1,12 +1,15 @@
-//! Event logs, documents, and the properties of the hub.
+//! Ids of partitions and nodes, event logs, documents, and the properties of the hub.
 
 use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
 use ironhub_domain::partition::{EventLog, Gap, Gaps, HubInfo, Stream, TrimMark};
 
 use crate::wire::{Inline, Malformed};
 
 message!(HubInfo { 1 name, 2 entity, 3 partitions, 4 created });
 
+through!(PartitionId, u32, |partition| partition.group().0, |group| Ok(GroupId(group).partition()));
+through!(NodeId, u64, |node| node.0, |number| Ok(NodeId(number)));
 through!(Stream, u32, |stream| stream.0, |number| Ok(Stream(number)));
 message!(TrimMark { 1 sequence, 2 offset, 3 stream });
 message!(EventLog {

@@ -28,6 +28,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ironhub_domain::blob::file::{COPIES, quorum, rank_nodes};
 use ironhub_domain::blob::{FileChange, FileId, FileRecord};
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -60,14 +61,14 @@ pub type FreeSpace = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 /// without a future may read the disk.
 pub trait FileHost: Send + Sync + 'static {
     /// Calls [`Files::answer`] on another node. The time for it is limited.
-    fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
+    fn call(&self, node: NodeId, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
 
     /// Whether the replicas of this node have caught up since its start.
     fn are_records_current(&self) -> bool;
 
     /// The stored time of the lease clock in a partition. `None` while the records of the partition are incomplete on this
     /// node.
-    fn lease_clock(&self, partition: u16) -> Result<Option<UnixMs>, BlobError>;
+    fn lease_clock(&self, partition: PartitionId) -> Result<Option<UnixMs>, BlobError>;
 
     /// The record of a file.
     fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError>;
@@ -82,12 +83,12 @@ pub trait FileHost: Send + Sync + 'static {
 /// The copies of files on this node, and the access to those on other nodes.
 pub struct Files {
     /// The id of this node.
-    node: u64,
+    node: NodeId,
     host: Arc<dyn FileHost>,
     /// The ids of all nodes of the hub, including this one.
-    nodes: ArcSwap<Vec<u64>>,
+    nodes: ArcSwap<Vec<NodeId>>,
     /// The latest [`Files::room`] of the nodes that have reported it.
-    rooms: Mutex<BTreeMap<u64, i64>>,
+    rooms: Mutex<BTreeMap<NodeId, i64>>,
     disk: Disk,
     upkeep: Mutex<Upkeep>,
     requests: Arc<Semaphore>,
@@ -100,8 +101,8 @@ impl Files {
     pub fn open(
         data_dir: &Path,
         (free, reserve): (FreeSpace, u64),
-        node: u64,
-        nodes: Vec<u64>,
+        node: NodeId,
+        nodes: Vec<NodeId>,
         host: Arc<dyn FileHost>,
     ) -> io::Result<Arc<Self>> {
         let dir = data_dir.join(BLOBS_DIR);
@@ -129,7 +130,7 @@ impl Files {
     }
 
     /// Follows a change of the hub's nodes.
-    pub fn set_nodes(&self, nodes: Vec<u64>) {
+    pub fn set_nodes(&self, nodes: Vec<NodeId>) {
         if **self.nodes.load() != nodes {
             self.nodes.store(Arc::new(nodes));
             self.upkeep.lock().request_scan();
@@ -142,7 +143,7 @@ impl Files {
     }
 
     /// Remembers the [`Files::room`] of the nodes that answer.
-    pub fn set_rooms(&self, rooms: BTreeMap<u64, i64>) {
+    pub fn set_rooms(&self, rooms: BTreeMap<NodeId, i64>) {
         *self.rooms.lock() = rooms;
     }
 
@@ -180,7 +181,7 @@ impl Files {
     }
 
     /// The nodes that store the files with this [content key](FileId::content_key), and the number of them that a write needs.
-    fn place(&self, content_key: u64) -> (Vec<u64>, usize) {
+    fn place(&self, content_key: u64) -> (Vec<NodeId>, usize) {
         let mut nodes = self.rank(content_key);
         let needed = quorum(nodes.len());
         nodes.truncate(COPIES);
@@ -188,7 +189,7 @@ impl Files {
     }
 
     /// All nodes, beginning with those that store the files with this content key.
-    fn rank(&self, content_key: u64) -> Vec<u64> {
+    fn rank(&self, content_key: u64) -> Vec<NodeId> {
         rank_nodes(content_key, self.nodes.load().to_vec())
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_domain::blob::FileId;
+use ironhub_domain::ids::NodeId;
 
 use super::Files;
 use super::disk::{OpenCopy, Trailer, count_chunks};
@@ -19,7 +20,7 @@ pub(crate) struct FileReader {
     copy: Option<Arc<OpenCopy>>,
     /// All nodes, beginning with the one that had the previous chunk. Those that should not have a copy are asked last:
     /// they keep it for a while after the nodes of the hub have changed.
-    sources: Vec<u64>,
+    sources: Vec<NodeId>,
 }
 
 impl FileReader {

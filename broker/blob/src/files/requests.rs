@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ironhub_api::{choice, wire};
 use ironhub_domain::blob::FileId;
+use ironhub_domain::ids::NodeId;
 
 use super::Files;
 
@@ -65,7 +66,7 @@ impl Files {
         Ok(wire::encode(&self.request(self.node, request).await).into())
     }
 
-    pub(super) async fn request(self: &Arc<Self>, node: u64, request: FileRequest) -> FileReply {
+    pub(super) async fn request(self: &Arc<Self>, node: NodeId, request: FileRequest) -> FileReply {
         let reply = if node == self.node {
             let permit = self.requests.clone().acquire_owned().await;
             let done = self.blocking(move |files| {
@@ -81,7 +82,7 @@ impl Files {
     }
 
     /// Sends a request whose reply does not matter: the node cleans up by itself later if it fails.
-    pub(super) fn notify(self: &Arc<Self>, node: u64, request: FileRequest) {
+    pub(super) fn notify(self: &Arc<Self>, node: NodeId, request: FileRequest) {
         let files = self.clone();
         tokio::spawn(async move { files.request(node, request).await });
     }

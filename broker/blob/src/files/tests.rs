@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use ironhub_domain::blob::{BlockOrigin, Conditions};
+use ironhub_domain::ids::NodeId;
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -78,7 +79,7 @@ impl Hub {
 
     fn set_nodes(&self, count: u64) {
         for node in &self.nodes {
-            node.files.set_nodes((1..=count).collect());
+            node.files.set_nodes((1..=count).map(NodeId).collect());
         }
     }
 

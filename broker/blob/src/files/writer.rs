@@ -9,6 +9,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use ironhub_domain::blob::{FileId, Segment};
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -90,7 +91,7 @@ impl FileWriter {
     /// Waits until a quorum has the file on disk. A command must add it to a blob in `partition` before the `deadline`.
     pub(crate) async fn finish(
         mut self,
-        partition: u16,
+        partition: PartitionId,
         deadline: UnixMs,
     ) -> Result<Segment, BlobError> {
         let file = FileId::new(self.content_key, partition, deadline, rand::random());
@@ -158,7 +159,7 @@ impl Drop for FileWriter {
 /// Sends the parts of a file to one node.
 async fn send_copy(
     files: Arc<Files>,
-    node: u64,
+    node: NodeId,
     mut queue: mpsc::Receiver<Part>,
     announced: u64,
 ) -> FileReply {
@@ -178,7 +179,11 @@ async fn send_copy(
             FileReply::Done if id.is_some() => return FileReply::Done,
             FileReply::Done => offset += length,
             refusal => {
-                tracing::debug!(node, ?refusal, "a node does not store its copy of a file");
+                tracing::debug!(
+                    node = node.0,
+                    ?refusal,
+                    "a node does not store its copy of a file"
+                );
                 reply = refusal;
                 break;
             }
@@ -193,7 +198,7 @@ impl Files {
     pub(crate) async fn link(
         self: &Arc<Self>,
         mut segments: Vec<Segment>,
-        partition: u16,
+        partition: PartitionId,
         deadline: UnixMs,
     ) -> Result<Vec<Segment>, BlobError> {
         let mut names = BTreeMap::new();
@@ -210,7 +215,7 @@ impl Files {
 
     async fn link_batch(self: &Arc<Self>, pairs: &[(FileId, FileId)]) -> Result<(), BlobError> {
         let mut needed = HashMap::new();
-        let mut by_node: BTreeMap<u64, Vec<_>> = BTreeMap::new();
+        let mut by_node: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         for (from, to) in pairs {
             let (nodes, quorum) = self.place(to.content_key());
             needed.insert(*to, quorum);

@@ -5,6 +5,7 @@ use std::pin::Pin;
 
 use clap::Args;
 use ironhub_api::replies::cluster::Recovery;
+use ironhub_domain::ids::PartitionId;
 
 use crate::output::{format_time, join_ids, print_json, println};
 use crate::{CommandError, table};
@@ -34,9 +35,9 @@ pub struct RecoverArgs {
     /// Data directory of this node, which must not run
     #[arg(long, env = "IRONHUB_DATA_DIR", value_name = "DIR", default_value = "data")]
     pub data_dir: PathBuf,
-    /// Recover only this partition, and keep the other nodes. Can be repeated
+    /// Recover only this partition (system, 0, 1, ...), and keep the other nodes. Can be repeated
     #[arg(long = "partition", value_name = "P")]
-    pub partitions: Vec<u32>,
+    pub partitions: Vec<PartitionId>,
     /// Continue with this copy. Without this option, the command changes nothing
     #[arg(long)]
     pub yes: bool,
@@ -53,9 +54,9 @@ pub(super) async fn run(args: &RecoverArgs, recover: RecoverNode) -> Result<(), 
         show(&outcome)?;
     }
     let unusable = outcome.partitions.iter().filter_map(|copy| {
-        let (id, failure) = (copy.id, copy.failure.as_ref()?);
+        let (name, failure) = (copy.name, copy.failure.as_ref()?);
         Some(format!(
-            "the hub works without partition {id}, because its copy cannot be used: {failure}"
+            "the hub works without partition {name}, because its copy cannot be used: {failure}"
         ))
     });
     super::refuse(unusable.collect())
@@ -64,7 +65,7 @@ pub(super) async fn run(args: &RecoverArgs, recover: RecoverNode) -> Result<(), 
 fn show(outcome: &Recovery) -> Result<(), CommandError> {
     let rows = outcome.partitions.iter().map(|copy| {
         vec![
-            copy.id.to_string(),
+            copy.name.to_string(),
             copy.index.to_string(),
             copy.term.to_string(),
             format_time(copy.last_event),
@@ -100,6 +101,8 @@ fn explanation(outcome: &Recovery) -> String {
 #[cfg(test)]
 mod tests {
 
+    use ironhub_domain::ids::NodeId;
+
     use super::*;
 
     #[test]
@@ -109,7 +112,12 @@ mod tests {
             (vec![2, 3], true, ["may be missing", "empty data directory", "Start it now"]),
             (vec![], true, ["may be missing", "get new copies", "Start it now"]),
         ] {
-            let outcome = Recovery { node: 1, lost_nodes: lost, recovered, partitions: Vec::new() };
+            let outcome = Recovery {
+                node: NodeId(1),
+                lost_nodes: lost.into_iter().map(NodeId).collect(),
+                recovered,
+                partitions: Vec::new(),
+            };
             let text = explanation(&outcome);
             assert!(expected.iter().all(|part| text.contains(part)), "{text}");
         }

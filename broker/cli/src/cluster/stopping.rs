@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
+use ironhub_domain::ids::NodeId;
 
 use super::{SourceArgs, status};
 use crate::CommandError;
@@ -20,7 +21,7 @@ const RECOVERY_TIME: Duration = Duration::from_secs(30);
 /// Drains a node, and waits until the hub can do without it. Fails after `patience`.
 pub(super) async fn wait(
     source: &SourceArgs,
-    node: u64,
+    node: NodeId,
     patience: Duration,
 ) -> Result<(), CommandError> {
     let start = Instant::now();
@@ -54,14 +55,14 @@ pub(super) async fn wait(
 }
 
 /// Returns whether the hub knows that the node is about to stop.
-async fn drain(source: &SourceArgs, node: u64) -> bool {
+async fn drain(source: &SourceArgs, node: NodeId) -> bool {
     let Ok(hub) = HubConnection::find(&source.connection) else { return false };
     let drained = tokio::time::timeout(REQUEST_TIME, hub.rest().drain_to_stop(node)).await;
     matches!(drained, Ok(Ok(())))
 }
 
 /// Whether the hub works, and another node stays.
-fn is_needed(status: &ClusterStatus, node: u64) -> bool {
+fn is_needed(status: &ClusterStatus, node: NodeId) -> bool {
     status.is_ready()
         && status
             .others(node)
@@ -69,7 +70,11 @@ fn is_needed(status: &ClusterStatus, node: u64) -> bool {
 }
 
 /// Why a node cannot stop yet. With `needs_drain`, it also waits for its turn and for new leaders.
-fn reason_to_wait(status: Option<&ClusterStatus>, node: u64, needs_drain: bool) -> Option<String> {
+fn reason_to_wait(
+    status: Option<&ClusterStatus>,
+    node: NodeId,
+    needs_drain: bool,
+) -> Option<String> {
     // If the whole hub stops, waiting does not help.
     if status.is_some_and(|status| status.others(node).all(|other| other.stop_turn.is_some())) {
         return None;
@@ -124,16 +129,19 @@ mod tests {
             (hub(&[UP], &[1], &[]), 1, true),
             (hub(&[UP], &[1], &[]), 9, false),
         ] {
-            assert_eq!(status.find_obstacle(node).is_none(), can, "{node} of {status:?}");
+            assert_eq!(status.find_obstacle(NodeId(node)).is_none(), can, "{node} of {status:?}");
         }
     }
 
     #[test]
     fn the_node_between_the_ends_of_a_cut_link_cannot_stop() {
         let mut status = hub(&[UP, UP, UP], &[1, 2, 3], &[]);
-        status.nodes[0].unreachable = [2].into();
-        status.nodes[1].unreachable = [1].into();
-        assert_eq!([1, 2, 3].map(|node| status.find_obstacle(node).is_none()), [true, true, false]);
+        status.nodes[0].unreachable = [NodeId(2)].into();
+        status.nodes[1].unreachable = [NodeId(1)].into();
+        assert_eq!(
+            [1, 2, 3].map(|node| status.find_obstacle(NodeId(node)).is_none()),
+            [true, true, false]
+        );
     }
 
     #[test]
@@ -154,7 +162,7 @@ mod tests {
         ] {
             let mut status = hub(&nodes, &[1, 2, 3], &[]);
             status.partitions[0].leader = None;
-            for (node, can) in (1..).zip(can) {
+            for (node, can) in (1..).map(NodeId).zip(can) {
                 let reason = reason_to_wait(Some(&status), node, true);
                 assert_eq!(reason.is_none(), can, "{node} of {nodes:?}: {reason:?}");
             }
@@ -164,22 +172,22 @@ mod tests {
     #[test]
     fn a_node_waits_for_new_leaders_only_for_a_while() {
         let status = hub(&[(Draining, Some(7)), UP, UP], &[1, 2, 3], &[]);
-        assert!(reason_to_wait(Some(&status), 1, true).unwrap().contains("leads"));
-        assert_eq!(reason_to_wait(Some(&status), 1, false), None);
+        assert!(reason_to_wait(Some(&status), NodeId(1), true).unwrap().contains("leads"));
+        assert_eq!(reason_to_wait(Some(&status), NodeId(1), false), None);
     }
 
     #[test]
     fn nothing_needs_a_node_if_the_hub_does_not_work_or_no_other_node_stays() {
         let own = (Draining, Some(7));
-        assert!(is_needed(&hub(&[UP, own, DOWN], &[1, 2, 3], &[]), 2));
-        assert!(!is_needed(&hub(&[DOWN, own, (Draining, Some(8))], &[1, 2, 3], &[]), 2));
+        assert!(is_needed(&hub(&[UP, own, DOWN], &[1, 2, 3], &[]), NodeId(2)));
+        assert!(!is_needed(&hub(&[DOWN, own, (Draining, Some(8))], &[1, 2, 3], &[]), NodeId(2)));
         let mut broken = hub(&[UP, own, UP], &[1, 2, 3], &[]);
         broken.hub = Readiness::Starting;
-        assert!(!is_needed(&broken, 2));
-        assert!(!is_needed(&ClusterStatus::default(), 2));
+        assert!(!is_needed(&broken, NodeId(2)));
+        assert!(!is_needed(&ClusterStatus::default(), NodeId(2)));
         // A node that has not joined a hub, and the only node of a hub.
-        assert_eq!(reason_to_wait(Some(&ClusterStatus::default()), 1, true), None);
-        assert_eq!(reason_to_wait(Some(&hub(&[UP], &[1], &[])), 1, true), None);
-        assert!(reason_to_wait(None, 1, true).is_some());
+        assert_eq!(reason_to_wait(Some(&ClusterStatus::default()), NodeId(1), true), None);
+        assert_eq!(reason_to_wait(Some(&hub(&[UP], &[1], &[])), NodeId(1), true), None);
+        assert!(reason_to_wait(None, NodeId(1), true).is_some());
     }
 }

@@ -24,7 +24,7 @@ pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> 
     let files = verify_files(&rest).await?;
     let differ = partitions.iter().filter(|partition| !partition.equal);
     let mut problems: Vec<String> = differ
-        .map(|partition| format!("partition {}: {:?}", partition.id, partition.reason))
+        .map(|partition| format!("partition {}: {:?}", partition.name, partition.reason))
         .collect();
     for VerifiedFiles { id, failed, reason, .. } in &files {
         if let Some(reason) = reason {
@@ -53,7 +53,7 @@ async fn compare_partitions(rest: &RestClient) -> Result<Vec<ReplicaComparison>,
     bar.set_length(status.partitions.len() as u64);
     let mut results = Vec::new();
     for partition in status.partitions {
-        results.push(retry(|| rest.verify_partition(partition.id)).await?);
+        results.push(retry(|| rest.verify_partition(partition.name)).await?);
         bar.inc(1);
     }
     bar.finish_and_clear();

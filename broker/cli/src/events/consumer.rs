@@ -7,6 +7,7 @@ use std::collections::{HashMap, VecDeque};
 use ironhub_client::amqp::{Client, Delivery, Event, refusal};
 use ironhub_client::sas::TOKEN_TIME;
 use ironhub_client::tls;
+use ironhub_domain::ids::PartitionId;
 use ironhub_wire::amqp::client::{attach, attach_at, put_token};
 use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::{Attach, Message, Role, Text, Value};
@@ -35,7 +36,7 @@ pub(super) struct Consumer {
     client: Client,
     account: Account,
     /// The partition of each receiver, by its channel and handle.
-    partitions: HashMap<(u16, u32), u32>,
+    partitions: HashMap<(u16, u32), PartitionId>,
     /// Events that [`Consumer::next`] has not returned yet.
     ready: VecDeque<ReceivedEvent>,
     renew: Instant,
@@ -92,7 +93,7 @@ impl Consumer {
     /// Attaches a receiver to a partition.
     pub(super) async fn receive(
         &mut self,
-        partition: u32,
+        partition: PartitionId,
         group: &str,
         selector: &str,
     ) -> Result<(), CommandError> {

@@ -3,6 +3,7 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use ironhub_domain::ids::PartitionId;
 use ironhub_wire::amqp::{DecodeError, Map, Message, Properties, Value};
 use serde_json::{Map as Json, Value as JsonValue, json};
 use time::OffsetDateTime;
@@ -16,7 +17,7 @@ const BINARY_BYTES_SHOWN: usize = 32;
 /// A received event.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ReceivedEvent {
-    partition: u32,
+    partition: PartitionId,
     annotations: Map,
     properties: Properties,
     application: Map,
@@ -25,7 +26,7 @@ pub(super) struct ReceivedEvent {
 
 impl ReceivedEvent {
     /// Reads a received message.
-    pub(super) fn read(partition: u32, message: &Message) -> Result<Self, DecodeError> {
+    pub(super) fn read(partition: PartitionId, message: &Message) -> Result<Self, DecodeError> {
         Ok(Self {
             partition,
             annotations: message.message_annotations()?,
@@ -93,7 +94,7 @@ impl ReceivedEvent {
             Err(_) => ("bodyBase64", json!(BASE64_STANDARD.encode(&self.body))),
         };
         let members = [
-            ("partition", json!(self.partition)),
+            ("partition", json!(self.partition.number())),
             ("sequenceNumber", json!(self.sequence())),
             ("offset", json!(self.annotations.text("x-opt-offset"))),
             ("enqueuedTime", json!(self.enqueued_time())),
@@ -211,7 +212,8 @@ mod tests {
             })
             .data(body)
             .finish();
-        ReceivedEvent::read(3, &Message::split(&message).expect("splits")).expect("reads")
+        ReceivedEvent::read(PartitionId::Device(3), &Message::split(&message).expect("splits"))
+            .expect("reads")
     }
 
     #[test]

@@ -134,10 +134,11 @@ function compare({ partitions }) {
     command: () => "ironhub cluster verify",
     run: async (_, { signal, report }) => {
       const failures = [];
-      for (const { id } of partitions) {
-        report(`${id} of ${count(partitions.length, "partition")} compared`);
-        const { equal, reason } = await call("POST", path`/cluster/partitions/${id}/verify`, { signal, seconds: 3600 });
-        if (!equal) failures.push(h("p", state("bad", `Partition ${id}: ${reason}`)));
+      for (const [done, { name }] of partitions.entries()) {
+        report(`${done} of ${count(partitions.length, "partition")} compared`);
+        const target = path`/cluster/partitions/${name}/verify`;
+        const { equal, reason } = await call("POST", target, { signal, seconds: 3600 });
+        if (!equal) failures.push(h("p", state("bad", `Partition ${name}: ${reason}`)));
       }
       return failures.length ? failures : h("p", state("good", "All replicas have the same state."));
     },

@@ -139,10 +139,7 @@ function traceView(trace) {
               storeSeconds && `+ ${duration(storeSeconds)}`,
               "good",
               "Stored and acknowledged",
-              h(
-                "p",
-                `It is on the disks of a majority of the nodes, in event partition ${partition}. The cluster page calls it partition ${Number(partition) + 1}.`,
-              ),
+              h("p", `It is on the disks of a majority of the nodes, in partition ${partition}.`),
             )
           : step(
               "",
@@ -207,7 +204,7 @@ function destinationView(destination) {
       return [
         "good",
         h("p", `Sequence number ${sequenceNumber}.`),
-        groups.length ? groups : h("p", "No receiver has read this event partition since the start of the nodes."),
+        groups.length ? groups : h("p", "No receiver has read this partition since the start of the nodes."),
       ];
     }
     case "delivered":

@@ -38,7 +38,7 @@ export function nodesView({ nodes, partitions }, events = []) {
     const cells = kinds.map((name, index) =>
       h(`i.${name}`, {
         key: index,
-        title: `Partition ${partitions[index].id}${index ? ` (event partition ${index - 1})` : ""}: ${CELLS[name]}`,
+        title: `Partition ${partitions[index].name}: ${CELLS[name]}`,
       }),
     );
     const isCutOff = node.state !== "down" && node.unreachable?.length > 0;
@@ -65,7 +65,7 @@ export function nodesView({ nodes, partitions }, events = []) {
     "Node",
     "State",
     ...(hasResources ? [">Disk used", ">Memory", ">Synced write", ">Connections"] : []),
-    `Partitions: 0 for the system, 1 to ${partitions.length - 1} for devices`,
+    `Partitions: system, 0 to ${partitions.at(-1)?.name ?? 0}`,
   ];
   const legend = Object.entries(CELLS).map(([name, label]) => h("span", h(`i.${name}`), label));
   return h("div.nodes", table("Nodes", columns, rows), h("div.legend", { "aria-hidden": true }, legend));

@@ -9,6 +9,7 @@ use std::str::FromStr;
 
 use sha2::{Digest, Sha256};
 
+use crate::ids::{NodeId, PartitionId};
 use crate::time::UnixMs;
 
 /// Number of nodes that store a file, if the hub has as many.
@@ -24,10 +25,11 @@ pub struct FileId(pub [u8; 20]);
 
 impl FileId {
     /// The arguments are described at their getters.
-    pub fn new(content_key: u64, partition: u16, deadline: UnixMs, random: u32) -> Self {
+    pub fn new(content_key: u64, partition: PartitionId, deadline: UnixMs, random: u32) -> Self {
         let mut id = [0; 20];
         id[..8].copy_from_slice(&content_key.to_be_bytes());
-        id[8..10].copy_from_slice(&partition.to_be_bytes());
+        // A hub has far fewer than 65,536 partitions.
+        id[8..10].copy_from_slice(&(partition.device_index() as u16).to_be_bytes());
         id[10..16].copy_from_slice(&deadline.0.to_be_bytes()[2..]);
         id[16..].copy_from_slice(&random.to_be_bytes());
         Self(id)
@@ -39,9 +41,9 @@ impl FileId {
         to_number(&self.0[..8])
     }
 
-    /// The device partition (0..) that contains the record of the file.
-    pub fn partition(self) -> u16 {
-        u16::from_be_bytes([self.0[8], self.0[9]])
+    /// The device partition that contains the record of the file.
+    pub fn partition(self) -> PartitionId {
+        PartitionId::Device(u16::from_be_bytes([self.0[8], self.0[9]]).into())
     }
 
     /// The last time of the lease clock at which the partition accepts the file. A file that has no record after this
@@ -92,9 +94,9 @@ pub enum FileChange {
 
 /// Sorts the nodes of a hub for a file, by rendezvous hashing. The first [`COPIES`] nodes store it. If a node joins or
 /// leaves, only the copies of this node move. All nodes must get the same order, so the hash must never change.
-pub fn rank_nodes(content_key: u64, mut nodes: Vec<u64>) -> Vec<u64> {
+pub fn rank_nodes(content_key: u64, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
     nodes.sort_by_cached_key(|node| {
-        let weight = Sha256::digest([content_key.to_be_bytes(), node.to_be_bytes()].concat());
+        let weight = Sha256::digest([content_key.to_be_bytes(), node.0.to_be_bytes()].concat());
         Reverse(to_number(&weight[..8]))
     });
     nodes
@@ -112,25 +114,30 @@ mod tests {
 
     #[test]
     fn an_id_keeps_its_parts_in_its_text() {
-        let id = FileId::new(0xab01 << 48, 127, UnixMs(1_767_323_045_678), 7);
+        let partition = PartitionId::Device(127);
+        let id = FileId::new(0xab01 << 48, partition, UnixMs(1_767_323_045_678), 7);
         let parsed: FileId = id.to_string().parse().unwrap();
         assert_eq!((parsed, id.shard(), id.content_key()), (id, 0xab, 0xab01 << 48));
-        assert_eq!((id.partition(), id.deadline()), (127, UnixMs(1_767_323_045_678)));
+        assert_eq!((id.partition(), id.deadline()), (partition, UnixMs(1_767_323_045_678)));
         assert!("../node.json".parse::<FileId>().is_err());
     }
 
     #[test]
     fn a_new_node_gets_its_share_and_no_other_copy_moves() {
+        let rank = |key, nodes: &[u64]| -> Vec<u64> {
+            let nodes = nodes.iter().copied().map(NodeId).collect();
+            rank_nodes(key, nodes).iter().map(|node| node.0).collect()
+        };
         let mut moved = 0;
         for key in 0..1000 {
-            let before = rank_nodes(key, vec![4, 3, 2, 1]);
-            let after = rank_nodes(key, vec![1, 2, 3, 4, 5]);
+            let before = rank(key, &[4, 3, 2, 1]);
+            let after = rank(key, &[1, 2, 3, 4, 5]);
             assert!(
                 after[..COPIES].iter().all(|node| *node == 5 || before[..COPIES].contains(node))
             );
             moved += usize::from(after[..COPIES].contains(&5));
         }
         assert!((550..650).contains(&moved), "{moved}");
-        assert_eq!(rank_nodes(1, vec![1, 2, 3, 4, 5]), [5, 2, 4, 1, 3], "the hash has changed");
+        assert_eq!(rank(1, &[1, 2, 3, 4, 5]), [5, 2, 4, 1, 3], "the hash has changed");
     }
 }

@@ -16,7 +16,7 @@ pub fn is_child(device: &DeviceIdentity, edge: &DeviceIdentity) -> bool {
 /// The position at which a page of a scope starts. Clients send it back, so it must not be trusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScopePosition {
-    /// 0 is the edge device itself; `n` are its children in device partition `n`.
+    /// 0 is the edge device itself; each further part has its children in one device partition.
     pub part: u32,
     /// The last entry of the previous page, if it was in the same part.
     pub after: Option<IdentityId>,

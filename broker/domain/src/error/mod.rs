@@ -3,7 +3,7 @@
 mod class;
 mod code;
 
-use crate::ids::IdError;
+use crate::ids::{IdError, PartitionId};
 
 pub use class::ErrorClass;
 pub use code::ErrorCode;
@@ -129,8 +129,8 @@ pub enum HubError {
     /// The partition has no leader at the moment. The client can retry later.
     #[error("partition {partition} has no leader, retry later")]
     NoLeader {
-        /// The device partition.
-        partition: u32,
+        /// The partition.
+        partition: PartitionId,
     },
     /// The partition leader changed during a write, so it is not known whether the write succeeded.
     #[error("outcome unknown: the partition leader changed during the write")]

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::NodeId;
 use crate::time::UnixMs;
 use checks::{CHECKS, Check};
 use samples::Window;
@@ -70,7 +71,7 @@ pub struct Problem {
     pub advice: String,
     pub since: UnixMs,
     /// The nodes that report it. Empty for a problem of the whole hub.
-    pub nodes: Vec<u64>,
+    pub nodes: Vec<NodeId>,
 }
 
 impl Problem {

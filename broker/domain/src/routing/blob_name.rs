@@ -1,6 +1,7 @@
 //! The names of blobs with routed messages.
 
 use crate::error::{HubError, refuse};
+use crate::ids::PartitionId;
 use crate::limits::BLOB_NAME_CHARS_MAX;
 use crate::time::UnixMs;
 
@@ -47,7 +48,7 @@ impl BlobNameFormat {
     }
 
     /// The name of a blob that is started at this time (UTC).
-    pub fn name(&self, hub: &str, partition: u32, at: UnixMs) -> String {
+    pub fn name(&self, hub: &str, partition: PartitionId, at: UnixMs) -> String {
         let time = at.iso8601();
         let [year, month, day, hour, minute] =
             [0..4, 5..7, 8..10, 11..13, 14..16].map(|digits| time.get(digits).unwrap_or_default());

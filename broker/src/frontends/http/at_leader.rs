@@ -9,6 +9,7 @@ use hyper::http::request::Parts;
 use hyper::{Request, StatusCode};
 use ironhub_api::requests::nodes::{Administer, HttpResponse};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 
 use super::HttpContext;
 use super::access::admit;
@@ -54,7 +55,10 @@ pub(crate) async fn administer(request: Administer, context: &HttpContext) -> Ht
 }
 
 async fn execute(request: Administer, context: &HttpContext) -> Result<Reply, HttpError> {
-    let router = context.router.as_system_leader().ok_or(HubError::NoLeader { partition: 0 })?;
+    let router = context
+        .router
+        .as_system_leader()
+        .ok_or(HubError::NoLeader { partition: PartitionId::System })?;
     let context = &HttpContext { router, ..context.clone() };
     let builder = Request::builder().method(&*request.method).uri(request.target);
     let request = builder.header(AUTHORIZATION, &request.token[..]).body(());

@@ -241,6 +241,9 @@ impl HttpError {
 
 #[cfg(test)]
 mod tests {
+
+    use ironhub_domain::ids::PartitionId;
+
     use super::*;
 
     #[test]
@@ -260,7 +263,11 @@ mod tests {
             (HubError::InvalidArgument(device()).into(), 400004, "ArgumentInvalid"),
             (HubError::MessageTooLarge { size: 2, max: 1 }.into(), 413001, "MessageTooLarge"),
             (HubError::Busy.into(), 429001, "ThrottlingException"),
-            (HubError::NoLeader { partition: 1 }.into(), 503001, "ServiceUnavailable"),
+            (
+                HubError::NoLeader { partition: PartitionId::Device(1) }.into(),
+                503001,
+                "ServiceUnavailable",
+            ),
             (HubError::StorageFull.into(), 503001, "ServiceUnavailable"),
             (HubError::OutcomeUnknown.into(), 500008, "GenericTimeout"),
             (HubError::Internal(device()).into(), 500001, "ServerError"),

@@ -171,7 +171,7 @@ pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
 fn ready(reasons: Vec<String>, cluster: &ClusterStatus) -> Reply {
     if reasons.is_empty() {
         let leaderless = cluster.partitions.iter().filter(|partition| partition.leader.is_none());
-        let leaderless: Vec<_> = leaderless.map(|partition| partition.id).collect();
+        let leaderless: Vec<_> = leaderless.map(|partition| partition.name).collect();
         let body = if leaderless.is_empty() {
             json!({"status": "ready"})
         } else {

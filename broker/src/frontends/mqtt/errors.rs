@@ -130,13 +130,16 @@ impl Cause {
 
 #[cfg(test)]
 mod tests {
+
+    use ironhub_domain::ids::PartitionId;
+
     use super::*;
 
     #[test]
     fn errors_that_a_retry_can_solve_have_code_3() {
         let retried = [
             HubError::Busy,
-            HubError::NoLeader { partition: 1 },
+            HubError::NoLeader { partition: PartitionId::Device(1) },
             HubError::OutcomeUnknown,
             HubError::StorageFull,
             HubError::ShuttingDown,

@@ -9,7 +9,7 @@ use ironhub_api::requests::twins::SendC2d;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::Settlement;
 use ironhub_domain::event::D2cMessage;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, GroupId, IdentityId, PartitionId};
 
 use super::check;
 use crate::hub::test_hub::cluster::TestCluster;
@@ -36,9 +36,8 @@ fn nothing_is_lost_reordered_or_applied_twice() {
                 match rand::random_range(0..8) {
                     0 => cluster.break_links(),
                     _ => {
-                        cluster
-                            .move_leader(rand::random_range(0..=2), rand::random_range(1..=3))
-                            .await
+                        let partition = GroupId(rand::random_range(0..=2)).partition();
+                        cluster.move_leader(partition, rand::random_range(1..=3)).await
                     }
                 }
                 tokio::time::sleep(Duration::from_millis(rand::random_range(0..150))).await;
@@ -48,8 +47,8 @@ fn nothing_is_lost_reordered_or_applied_twice() {
         let work =
             devices.iter().map(|(client, identity)| work(cluster, client, identity, &is_over));
         let (counts, ()) = tokio::join!(join_all(work), faults);
-        for group in 1..=2 {
-            cluster.node(1).leader.catch_up(group).await.unwrap();
+        for partition in PartitionId::devices(2) {
+            cluster.node(1).leader.catch_up(partition).await.unwrap();
         }
         let events = cluster.node(1).events(0).await;
         for ((client, identity), count) in devices.iter().zip(counts) {

@@ -9,6 +9,7 @@ use ironhub_api::requests::receivers::{AdmitReceiver, Claim, HoldReceiver, Recei
 use ironhub_api::requests::registry::{CountRegistry, GetDevice};
 use ironhub_api::requests::twins::SendC2d;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 
 use super::{check, expect_end};
 use crate::defects::Defect;
@@ -19,7 +20,7 @@ use crate::leader::dispatch::scopes;
 #[test]
 fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
     check(&[(Defect::NewerReceiverEvicted, "newer receiver has lost")], async |cluster| {
-        let key = || ReceiverKey::new(0, "$Default", 0);
+        let key = || ReceiverKey::new(0, "$Default", PartitionId::Device(0));
         let claim = || Claim { name: None, epoch: Some(1) };
         let router = &cluster.node(3).leader;
         let admit = async || {
@@ -27,7 +28,7 @@ fn a_receiver_that_registers_late_does_not_evict_a_newer_one() {
         };
         let hold = |admission| router.call(HoldReceiver { key: key(), claim: claim(), admission });
         let older = admit().await;
-        cluster.move_leader(1, 3).await;
+        cluster.move_leader(PartitionId::Device(0), 3).await;
         let newer = admit().await;
         tokio::select! {
             biased;
@@ -69,7 +70,7 @@ fn a_leader_without_a_quorum_passes_a_read_to_its_successor() {
         cluster.change(|faults| faults.without_raft.extend([2]));
         former.leader.call(GetDevice { device: device().device.clone() }).await.unwrap();
         // Not `is_led`: the engine refuses the read before it publishes the end of its term.
-        let leader = former.state.links.leaders.get(cluster.group());
+        let leader = former.state.links.leaders.get(cluster.partition());
         assert!(
             leader.is_none_or(|leader| leader.link.is_some()),
             "the former leader has answered"
@@ -97,7 +98,7 @@ fn a_former_leader_of_the_system_partition_changes_nothing() {
         let task = cluster.node(1).leader.as_system_leader().unwrap();
         let send = || task.call(SendC2d { identity: device().clone(), message: message("1") });
         send().await.unwrap();
-        cluster.move_leader(0, 3).await;
+        cluster.move_leader(PartitionId::System, 3).await;
         cluster.node(3).leader.as_system_leader().unwrap().spread_facts().await.unwrap();
         let refusal = send().await.expect_err("the request was accepted");
         assert!(matches!(refusal, HubError::NoLeader { .. }), "{refusal}");
@@ -116,10 +117,10 @@ fn the_tasks_of_a_leader_end_with_its_term() {
                 let _end = scopeguard::guard((), |()| flag.set(false));
                 std::future::pending::<()>().await;
             };
-            scopes::follow(&state, 1, task).await;
+            scopes::follow(&state, PartitionId::Device(0), task).await;
         });
         until(|| is_running.get()).await;
-        cluster.move_leader(1, 3).await;
+        cluster.move_leader(PartitionId::Device(0), 3).await;
         expect_end("the task still runs", until(|| !is_running.get())).await;
     });
 }

@@ -41,7 +41,7 @@ fn reboot() -> MethodCall {
 /// Moves the leader, and keeps the request to resume from it.
 async fn move_without_resume(cluster: &TestCluster) {
     cluster.hold(TO_NEXT);
-    cluster.move_leader(cluster.group(), 3).await;
+    cluster.move_leader(cluster.partition(), 3).await;
     cluster.wires.wait_for_traffic(TO_NEXT).await;
 }
 
@@ -55,7 +55,7 @@ fn a_patch_whose_reply_is_lost_is_applied_once() {
         cluster.hold(FROM_FORMER);
         let version = patch();
         cluster.wires.wait_for_traffic(FROM_FORMER).await;
-        cluster.move_leader(cluster.group(), 3).await;
+        cluster.move_leader(cluster.partition(), 3).await;
         assert_eq!(version.await.unwrap(), Ok(before + 1), "the patch was applied twice");
         assert_eq!(patch().await.unwrap(), Ok(before + 2));
     });
@@ -69,7 +69,7 @@ fn locks_and_credit_move_with_the_session() {
             let client = connect(cluster, |client| client.want_c2d(2)).await;
             cluster.node(3).send_c2d(device(), "1").await;
             let first = client.c2d(1).await;
-            cluster.move_leader(cluster.group(), 3).await;
+            cluster.move_leader(cluster.partition(), 3).await;
             cluster.node(3).send_c2d(device(), "2").await;
             assert_eq!(bodies(&client.c2d(1).await), ["2"], "the held message was sent again");
             cluster.node(3).send_c2d(device(), "3").await;
@@ -135,7 +135,7 @@ fn a_running_method_is_answered_through_the_next_leader() {
         let caller = cluster.node(1).leader.clone();
         let called = actix_rt::spawn(async move { caller.invoke_method(device(), reboot()).await });
         let request = client.method().await;
-        cluster.move_leader(cluster.group(), 3).await;
+        cluster.move_leader(cluster.partition(), 3).await;
         // Time for the repeated call. The result must be the same without it.
         tokio::time::sleep(Duration::from_secs(1)).await;
         client

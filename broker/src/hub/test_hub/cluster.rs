@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use actix_rt::Arbiter;
-use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::NodeConfig;
 use ironhub_domain::auth::PolicySet;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::Command;
 
 use super::network::{Faults, Wires};
@@ -23,8 +23,8 @@ impl TestCluster {
     /// A hub with the device `d`. Node 1 leads the system partition, and node 2 all others.
     pub async fn start() -> Self {
         let wires = Wires::default();
-        let nodes = [1, 2, 3].map(|id| {
-            let config = NodeConfig::new(NodeId(id), Some((1..=3).map(NodeId).collect()));
+        let nodes = [1, 2, 3].map(NodeId).map(|id| {
+            let config = NodeConfig::new(id, Some((1..=3).map(NodeId).collect()));
             let hub =
                 TestHub::assemble(None, &Disks::new(), Default::default(), config, wires.end(id));
             wires.add(id, &hub.node, &hub.state);
@@ -32,8 +32,10 @@ impl TestCluster {
         });
         nodes.iter().for_each(join_other_nodes);
         let cluster = Self { nodes, wires };
-        for group in 0..=PARTITIONS {
-            cluster.move_leader(group, if group == 0 { 1 } else { 2 }).await;
+        for partition in PartitionId::all(PARTITIONS) {
+            cluster
+                .move_leader(partition, if partition == PartitionId::System { 1 } else { 2 })
+                .await;
         }
         let policies = Command::PutPolicies(PolicySet::defaults(|| POLICY_KEY.to_owned()));
         cluster.node(1).system().change(&policies).await.unwrap();
@@ -46,24 +48,26 @@ impl TestCluster {
     }
 
     /// The partition of the device `d`.
-    pub fn group(&self) -> u32 {
-        self.node(1).state.partition_of(&device().device) + 1
+    pub fn partition(&self) -> PartitionId {
+        self.node(1).state.partition_of(&device().device)
     }
 
     /// Returns when the node answers for the partition. The other nodes may not know it yet.
-    pub async fn move_leader(&self, group: u32, to: u64) {
+    pub async fn move_leader(&self, partition: PartitionId, to: u64) {
         while self
             .node(to)
             .state
             .links
             .leaders
-            .get(group)
+            .get(partition)
             .is_none_or(|target| target.link.is_some())
         {
-            for node in
-                self.nodes.iter().filter(|node| node.state.partition(group).led_term().is_some())
+            for node in self
+                .nodes
+                .iter()
+                .filter(|node| node.state.partition(partition).led_term().is_some())
             {
-                node.state.partition(group).transfer_leader(NodeId(to)).unwrap();
+                node.state.partition(partition).transfer_leader(NodeId(to)).unwrap();
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -97,15 +101,15 @@ impl Drop for TestCluster {
 }
 
 fn join_other_nodes(hub: &TestHub) {
-    for group in 0..=PARTITIONS {
+    for partition in PartitionId::all(PARTITIONS) {
         let leader = hub.leader.clone();
         actix_rt::spawn(async move {
             let maintain = || async {
-                if let Some(number) = group.checked_sub(1) {
-                    leader.maintain_partition(number, Duration::MAX, Duration::MAX).await;
+                if partition != PartitionId::System {
+                    leader.maintain_partition(partition, Duration::MAX, Duration::MAX).await;
                 }
             };
-            scopes::follow(leader.state(), group, maintain).await;
+            scopes::follow(leader.state(), partition, maintain).await;
         });
     }
     actix_rt::spawn(hub.leader.clone().keep_lease());

@@ -6,8 +6,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::{Envelope, Node, Transport};
+use ironhub_domain::ids::NodeId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, duplex, split};
 use tokio::sync::watch;
 
@@ -34,18 +34,23 @@ pub struct Faults {
     pub held: BTreeMap<Direction, bool>,
     /// An increment breaks all links, with the bytes in them.
     pub breaks: u64,
-    nodes: BTreeMap<u64, (Weak<Node<PartitionMachine>>, Weak<HubState>)>,
+    nodes: BTreeMap<NodeId, (Weak<Node<PartitionMachine>>, Weak<HubState>)>,
 }
 
 #[derive(Clone, Default)]
 pub struct Wires(pub watch::Sender<Faults>);
 
 impl Wires {
-    pub(super) fn end(&self, node: u64) -> WireEnd {
+    pub(super) fn end(&self, node: NodeId) -> WireEnd {
         WireEnd { wires: self.clone(), node }
     }
 
-    pub(super) fn add(&self, id: u64, node: &Arc<Node<PartitionMachine>>, state: &Arc<HubState>) {
+    pub(super) fn add(
+        &self,
+        id: NodeId,
+        node: &Arc<Node<PartitionMachine>>,
+        state: &Arc<HubState>,
+    ) {
         let node = (Arc::downgrade(node), Arc::downgrade(state));
         self.0.send_modify(|faults| drop(faults.nodes.insert(id, node)));
     }
@@ -81,15 +86,15 @@ impl Wires {
 #[derive(Clone)]
 pub(super) struct WireEnd {
     wires: Wires,
-    node: u64,
+    node: NodeId,
 }
 
 impl Transport for WireEnd {
     fn send(&mut self, to: NodeId, envelope: Envelope) {
         let node = {
             let faults = self.wires.0.borrow();
-            let is_cut = [self.node, to.0].iter().any(|node| faults.without_raft.contains(node));
-            faults.nodes.get(&to.0).filter(|_| !is_cut).and_then(|(node, _)| node.upgrade())
+            let is_cut = [self.node, to].iter().any(|node| faults.without_raft.contains(&node.0));
+            faults.nodes.get(&to).filter(|_| !is_cut).and_then(|(node, _)| node.upgrade())
         };
         if let Some(node) = node {
             node.receive(envelope);
@@ -98,22 +103,22 @@ impl Transport for WireEnd {
 }
 
 impl Network for WireEnd {
-    fn node(&self) -> u64 {
+    fn node(&self) -> NodeId {
         self.node
     }
 
-    fn others(&self) -> Arc<Vec<u64>> {
+    fn others(&self) -> Arc<Vec<NodeId>> {
         Arc::new(
             self.wires.0.borrow().nodes.keys().copied().filter(|node| *node != self.node).collect(),
         )
     }
 
-    fn is_connected(&self, node: u64) -> bool {
+    fn is_connected(&self, node: NodeId) -> bool {
         let faults = self.wires.0.borrow();
-        [self.node, node].iter().all(|node| !faults.without_links.contains(node))
+        [self.node, node].iter().all(|node| !faults.without_links.contains(&node.0))
     }
 
-    fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
+    fn open(&self, node: NodeId, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
         let Self { wires, node: caller } = self.clone();
         let (ours, near) = duplex(1 << 16);
         let (theirs, far) = duplex(1 << 16);
@@ -130,9 +135,9 @@ impl Network for WireEnd {
             let (replies, to_leader) = split(far);
             tokio::select! {
                 biased;
-                () = wires.wait_for(|faults| faults.breaks > breaks || faults.without_links.contains(&caller) || faults.without_links.contains(&node)) => {}
-                _ = wires.copy(Direction::Requests(caller, node), requests, to_leader) => {}
-                _ = wires.copy(Direction::Replies(node, caller), replies, to_caller) => {}
+                () = wires.wait_for(|faults| faults.breaks > breaks || faults.without_links.contains(&caller.0) || faults.without_links.contains(&node.0)) => {}
+                _ = wires.copy(Direction::Requests(caller.0, node.0), requests, to_leader) => {}
+                _ = wires.copy(Direction::Replies(node.0, caller.0), replies, to_caller) => {}
             }
         });
         Box::pin(async { Ok(Box::new(ours) as Box<dyn Stream>) })

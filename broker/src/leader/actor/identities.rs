@@ -68,13 +68,13 @@ impl Identities {
     pub(super) fn load_module(&self, module: &ModuleId) -> Result<ModuleIdentity, HubError> {
         self.device()?;
         self.context
-            .read(|store, group| records::module(store, group, &self.device_id, module))?
+            .read(|store, partition| records::module(store, partition, &self.device_id, module))?
             .ok_or_else(|| self.not_found(Some(module)))
     }
 
     pub(super) fn load_modules(&self) -> Result<Vec<ModuleIdentity>, HubError> {
         self.device()?;
-        self.context.read(|store, group| records::modules(store, group, &self.device_id))
+        self.context.read(|store, partition| records::modules(store, partition, &self.device_id))
     }
 
     pub(super) fn load_twin(&self, module: Option<&ModuleId>) -> Result<Twin, HubError> {
@@ -83,7 +83,8 @@ impl Identities {
             None => self.device()?.created,
         };
         let identity = self.id(module);
-        let twin = self.context.read(|store, group| records::twin(store, group, &identity))?;
+        let twin =
+            self.context.read(|store, partition| records::twin(store, partition, &identity))?;
         Ok(twin.unwrap_or_else(|| Twin::new(created)))
     }
 

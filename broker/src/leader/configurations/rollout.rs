@@ -13,7 +13,7 @@ use ironhub_api::requests::steps::ConfigureTwin;
 use ironhub_api::views::Cursor;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::query::{Condition, Dialect, Source, Target};
 use ironhub_domain::registry::IfMatch;
 
@@ -124,13 +124,13 @@ impl Configurator<'_> {
         loop {
             let (found, next) = match queries.targets(target, after, PAGE).await {
                 // The rollout continues with the next partition. This one gets everything when it has a leader
-                // again. Its id is the index of the next one.
+                // again.
                 Err(HubError::NoLeader { partition })
-                    if partition > 0
+                    if partition != PartitionId::System
                         && self.leader.state.links.leaders.get(partition).is_none() =>
                 {
                     is_complete = false;
-                    (Vec::new(), Some(Cursor { partition, after: None }))
+                    (Vec::new(), Some(Cursor { partition: partition.next(), after: None }))
                 }
                 targets => targets?,
             };

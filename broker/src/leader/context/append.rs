@@ -65,7 +65,7 @@ impl PartitionContext {
         done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
         let count = messages.len() as u64;
-        let (mut spans, traced) = ironhub_traces::store(self.number(), origin, messages);
+        let (mut spans, traced) = ironhub_traces::store(self.id(), origin, messages);
         let messages = traced.as_deref().unwrap_or(messages);
         let now = clock::now();
         let commands = self.route(origin, messages, now);

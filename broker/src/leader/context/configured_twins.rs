@@ -19,7 +19,8 @@ impl PartitionContext {
             return Ok(false);
         }
         if id.module.is_none() {
-            let modules = self.read(|store, group| records::modules(store, group, &id.device))?;
+            let modules =
+                self.read(|store, partition| records::modules(store, partition, &id.device))?;
             for module in modules {
                 let id = IdentityId { device: id.device.clone(), module: Some(module.id) };
                 if self.find_configuration_update(&id)?.is_some() {

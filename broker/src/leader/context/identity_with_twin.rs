@@ -48,13 +48,12 @@ impl PartitionContext {
     ) -> Result<Option<IdentityWithTwin>, HubError> {
         let Some(device) = self.load_identity(&identity.device)? else { return Ok(None) };
         let module = match &identity.module {
-            Some(id) => {
-                self.read(|store, group| records::module(store, group, &identity.device, id))?
-            }
+            Some(id) => self
+                .read(|store, partition| records::module(store, partition, &identity.device, id))?,
             None => None,
         };
         let created = module.as_ref().map_or(device.created, |module| module.created);
-        let twin = self.read(|store, group| records::twin(store, group, identity))?;
+        let twin = self.read(|store, partition| records::twin(store, partition, identity))?;
         Ok(Some(IdentityWithTwin {
             presence: self.presence(identity)?,
             twin: twin.unwrap_or_else(|| Twin::new(created)),

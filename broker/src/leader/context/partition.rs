@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, Presence};
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome};
 use tokio::sync::oneshot;
 
@@ -72,10 +71,8 @@ impl PartitionContext {
         &self.partition
     }
 
-    /// The partition number that clients see, starting at 0.
-    pub(crate) fn number(&self) -> u32 {
-        // Group 0 is the system partition.
-        self.partition.group().0.saturating_sub(1)
+    pub(crate) fn id(&self) -> PartitionId {
+        self.partition.id()
     }
 
     pub(crate) fn store(&self) -> &dyn StateStore {
@@ -95,9 +92,9 @@ impl PartitionContext {
     /// Reads applied records.
     pub(crate) fn read<T>(
         &self,
-        read: impl FnOnce(&dyn StateStore, GroupId) -> Result<T, StorageError>,
+        read: impl FnOnce(&dyn StateStore, PartitionId) -> Result<T, StorageError>,
     ) -> Result<T, HubError> {
-        read(&*self.store, self.partition.group()).map_err(hub_error)
+        read(&*self.store, self.partition.id()).map_err(hub_error)
     }
 
     /// The ids that are registered in any partition.
@@ -110,18 +107,19 @@ impl PartitionContext {
         &self,
         device: &DeviceId,
     ) -> Result<Option<DeviceIdentity>, HubError> {
-        self.read(|store, group| records::device(store, group, device))
+        self.read(|store, partition| records::device(store, partition, device))
     }
 
     /// Loads the presence of an identity from the records. It can be up to a minute old.
     pub(crate) fn presence(&self, identity: &IdentityId) -> Result<Presence, HubError> {
-        let presence = self.read(|store, group| records::presence(store, group, identity))?;
+        let presence =
+            self.read(|store, partition| records::presence(store, partition, identity))?;
         Ok(presence.unwrap_or_default())
     }
 
     /// The number of messages in the C2D queue of the identity.
     pub(crate) fn c2d_count(&self, identity: &IdentityId) -> Result<u32, HubError> {
-        let queue = self.read(|store, group| records::c2d_queue(store, group, identity))?;
+        let queue = self.read(|store, partition| records::c2d_queue(store, partition, identity))?;
         Ok(u32::try_from(queue.entries.len()).unwrap_or(u32::MAX))
     }
 

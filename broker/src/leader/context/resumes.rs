@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use ironhub_domain::ids::NodeId;
 use parking_lot::Mutex;
 
 /// The progress of all nodes in one term.
 pub(crate) struct Resumes {
     started: Instant,
-    nodes: Mutex<BTreeMap<u64, Progress>>,
+    nodes: Mutex<BTreeMap<NodeId, Progress>>,
     are_awaited: AtomicBool,
 }
 
@@ -28,12 +29,12 @@ impl Resumes {
         Self { started: Instant::now(), nodes: Mutex::default(), are_awaited: are_awaited.into() }
     }
 
-    pub(crate) fn note_session(&self, node: u64) {
+    pub(crate) fn note_session(&self, node: NodeId) {
         let at = Instant::now();
         self.nodes.lock().entry(node).or_insert(Progress { at, complete_on: None }).at = at;
     }
 
-    pub(crate) fn note_complete(&self, node: u64, link: u64) {
+    pub(crate) fn note_complete(&self, node: NodeId, link: u64) {
         self.nodes.lock().insert(node, Progress { at: Instant::now(), complete_on: Some(link) });
     }
 
@@ -41,7 +42,7 @@ impl Resumes {
     /// for `patience`. That time begins at `since`, or with the term.
     pub(crate) fn is_over(
         &self,
-        node: u64,
+        node: NodeId,
         link: u64,
         since: Option<Instant>,
         patience: Duration,

@@ -72,7 +72,7 @@ impl EndpointLog {
         let routes = self.facts.routes.load();
         let summaries = events.iter().map(|event| Summary {
             key: MessageKey::of(event, routes.table().routing()),
-            partition: self.number(),
+            partition: self.partition.id(),
             source: event.origin.source,
             device: event.origin.device.clone(),
             message_id: event.message.system.message_id.clone(),
@@ -88,15 +88,9 @@ impl EndpointLog {
     }
 
     fn load_cursor(&self) -> Result<u64, HubError> {
-        let group = self.partition.group();
+        let partition = self.partition.id();
         let stream = self.reader.stream();
-        records::cursor(&*self.store, group, stream).map_err(hub_error)
-    }
-
-    /// The partition number that clients see, starting at 0.
-    pub(super) fn number(&self) -> u32 {
-        // Group 0 is the system partition.
-        self.partition.group().0.saturating_sub(1)
+        records::cursor(&*self.store, partition, stream).map_err(hub_error)
     }
 
     /// The first event that was not delivered yet.
@@ -133,7 +127,7 @@ impl EndpointLog {
         if gone > 0 {
             tracing::warn!(
                 endpoint = self.endpoint,
-                partition = self.number(),
+                partition = %self.partition.id(),
                 gone,
                 "events expired before they were delivered"
             );

@@ -7,6 +7,7 @@ use ironhub_api::replies::status::{HealthReport, HealthStatus};
 use ironhub_api::requests::inspection::{DeliveryOutcome, Receipt};
 use ironhub_api::requests::nodes::EndpointHealth;
 use ironhub_domain::event::MessageKey;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -46,7 +47,13 @@ impl Health {
     }
 
     /// Counts delivered messages.
-    pub(super) fn count_delivered(&self, endpoint: &str, partition: u32, count: u64, now: UnixMs) {
+    pub(super) fn count_delivered(
+        &self,
+        endpoint: &str,
+        partition: PartitionId,
+        count: u64,
+        now: UnixMs,
+    ) {
         meters::count_delivered(endpoint, count);
         self.of(endpoint, |record| {
             record.delivered += count;
@@ -56,7 +63,13 @@ impl Health {
     }
 
     /// Counts a failed attempt, with its error.
-    pub(super) fn count_failure(&self, endpoint: &str, partition: u32, why: &str, now: UnixMs) {
+    pub(super) fn count_failure(
+        &self,
+        endpoint: &str,
+        partition: PartitionId,
+        why: &str,
+        now: UnixMs,
+    ) {
         meters::count_retried(endpoint);
         self.of(endpoint, |record| {
             record.retried += 1;
@@ -115,7 +128,7 @@ impl Health {
     }
 
     /// Sets the number of waiting messages of a partition, or `None` when this node no longer delivers them.
-    pub(super) fn waiting(&self, endpoint: &str, partition: u32, count: Option<u64>) {
+    pub(super) fn waiting(&self, endpoint: &str, partition: PartitionId, count: Option<u64>) {
         let all = self.of(endpoint, |record| {
             if record.backlog.is_empty() {
                 meters::init_counters(endpoint);
@@ -210,15 +223,15 @@ mod tests {
             assert_eq!(Health::report("Hook", &[health.get("Hook")]).health_status, status);
         };
         check(HealthStatus::Unknown);
-        health.count_failure("hook", 0, "503", UnixMs(1));
+        health.count_failure("hook", PartitionId::Device(0), "503", UnixMs(1));
         check(HealthStatus::Unhealthy);
-        health.count_delivered("HOOK", 1, 3, UnixMs(2));
+        health.count_delivered("HOOK", PartitionId::Device(1), 3, UnixMs(2));
         check(HealthStatus::Unhealthy);
-        health.count_delivered("hook", 0, 2, UnixMs(3));
+        health.count_delivered("hook", PartitionId::Device(0), 2, UnixMs(3));
         check(HealthStatus::Healthy);
-        health.waiting("hook", 0, Some(7));
-        health.waiting("hook", 1, Some(1));
-        health.waiting("hook", 0, Some(4));
+        health.waiting("hook", PartitionId::Device(0), Some(7));
+        health.waiting("hook", PartitionId::Device(1), Some(1));
+        health.waiting("hook", PartitionId::Device(0), Some(4));
         let report = Health::report("hook", &[health.get("hook")]);
         assert_eq!(report.delivered, 5);
         assert_eq!(report.failed_attempts, 1);

@@ -21,6 +21,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{Endpoint, EndpointKind};
 use tokio::task::JoinHandle;
@@ -63,7 +64,7 @@ struct RunningTasks {
 }
 
 struct Task {
-    partition: u32,
+    partition: PartitionId,
     /// The partition in the term for which the task was started.
     scope: Partition,
     reader: EventReader,
@@ -127,7 +128,7 @@ impl Deliveries {
         }
         for directory in self.state.directories() {
             let context = directory.context();
-            let has_task = tasks.iter().any(|task| task.partition == context.number());
+            let has_task = tasks.iter().any(|task| task.partition == context.id());
             if context.partition().has_lead() && !has_task {
                 tasks.extend(self.start_task(config, context.partition()));
             }
@@ -135,9 +136,9 @@ impl Deliveries {
     }
 
     fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
-        let watermark = self.state.watermarks.subscribe(partition.group(), config.stream)?;
+        let watermark = self.state.watermarks.subscribe(partition.id(), config.stream)?;
         let store = self.state.shared_store();
-        let reader = EventReader::new(store.clone(), partition.group(), config.stream, watermark);
+        let reader = EventReader::new(store.clone(), partition.id(), config.stream, watermark);
         let mut endpoint_log = EndpointLog::new(
             &config.endpoint.name,
             partition.clone(),
@@ -146,8 +147,7 @@ impl Deliveries {
             self.state.health.clone(),
             self.state.facts().clone(),
         );
-        let number = endpoint_log.number();
-        let cursor = self.state.cursors.open(config.stream, "", number);
+        let cursor = self.state.cursors.open(config.stream, "", partition.id());
         endpoint_log.cursor = cursor.clone();
         let handle = match &config.endpoint.kind {
             EndpointKind::Webhook(webhook) => {
@@ -166,7 +166,7 @@ impl Deliveries {
             }
             EndpointKind::EventLog => return None,
         };
-        Some(Task { partition: number, scope: partition.clone(), reader, cursor, handle })
+        Some(Task { partition: partition.id(), scope: partition.clone(), reader, cursor, handle })
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ironhub_api::requests::inspection::{DeliveryOutcome, Receipt};
 use ironhub_domain::event::{MessageKey, MessageSource};
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 
 /// Number of delivered messages that are remembered, and of failed ones. Together they need at most a few megabytes.
 pub(super) const RECEIPTS_MAX: usize = 10_000;
@@ -14,7 +14,7 @@ pub(super) const RECEIPTS_MAX: usize = 10_000;
 #[derive(Clone)]
 pub(crate) struct Summary {
     pub(crate) key: MessageKey,
-    pub(crate) partition: u32,
+    pub(crate) partition: PartitionId,
     pub(crate) source: MessageSource,
     pub(crate) device: DeviceId,
     pub(crate) message_id: Option<String>,

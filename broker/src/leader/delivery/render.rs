@@ -12,6 +12,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ironhub_domain::event::Event;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::routing::json_body;
 use serde_json::{Map, Value, json};
 
@@ -34,7 +35,7 @@ pub(super) fn event(event: &Event) -> Value {
 }
 
 /// The event for a webhook, with its position. Receivers can use the position to detect duplicates.
-pub(super) fn event_with_position(partition: u32, source: &Event) -> Value {
+pub(super) fn event_with_position(partition: PartitionId, source: &Event) -> Value {
     let mut value = event(source);
     value["PartitionId"] = partition.to_string().into();
     value["SequenceNumber"] = source.sequence.into();
@@ -122,7 +123,7 @@ pub(super) mod tests {
 
     #[test]
     fn events_have_the_members_of_azure_iot_hub() {
-        let value = event_with_position(3, &sample(5, "1", true));
+        let value = event_with_position(PartitionId::Device(3), &sample(5, "1", true));
         assert_eq!(value["EnqueuedTimeUtc"], "2026-01-02T03:04:05.683Z");
         assert_eq!(value["Properties"], json!({"level": "high", "none": null}));
         let system = &value["SystemProperties"];

@@ -62,23 +62,23 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
             Err(error) => Err(error),
         };
         let endpoint = endpoint_log.endpoint.clone();
-        let number = endpoint_log.number();
+        let partition = endpoint_log.partition.id();
         match written {
             Ok(end) => {
                 drop(spans);
                 let count = endpoint_log.bounds().count(endpoint_log.next()..end);
                 endpoint_log.advance(end);
-                endpoint_log.health.count_delivered(&endpoint, number, count, clock::now());
+                endpoint_log.health.count_delivered(&endpoint, partition, count, clock::now());
                 endpoint_log.save().await;
                 pauses = BACKOFF.build();
             }
             Err(error) => {
                 spans.fail(&error);
                 drop(spans);
-                tracing::warn!(endpoint, number, %error, "failed to write a blob");
+                tracing::warn!(endpoint, %partition, %error, "failed to write a blob");
                 endpoint_log.health.count_failure(
                     &endpoint,
-                    number,
+                    partition,
                     &error.to_string(),
                     clock::now(),
                 );
@@ -135,7 +135,7 @@ async fn write(
     let end = endpoint_log.bounds().next_sequence;
     let now = clock::now();
     let container = open(&settings.container, &target.blobs, now)?;
-    let name = settings.name_format.name(&target.hub, endpoint_log.number(), first.enqueued);
+    let name = settings.name_format.name(&target.hub, endpoint_log.partition.id(), first.enqueued);
     let name =
         BlobName::new(with_number(&name, first.sequence, endpoint_log.bounds().generation()))?;
     let mut writer = container.write(&name, now).await?;
@@ -156,7 +156,7 @@ async fn write(
             endpoint_log.summarize(&events[..events.len().min(RECEIPTS_MAX - summaries.len())]),
         );
         let endpoint = Destination::Endpoint(&endpoint_log.endpoint);
-        spans.append(ironhub_traces::deliver(endpoint_log.number(), endpoint, &events));
+        spans.append(ironhub_traces::deliver(endpoint_log.partition.id(), endpoint, &events));
         let bytes = match settings.encoding {
             Encoding::Avro => avro::block(&events, &sync),
             Encoding::JsonLines => lines(&events),

@@ -32,8 +32,8 @@ pub(super) async fn run(
         Ok(client) => client,
         Err(why) => {
             let endpoint = endpoint_log.endpoint.clone();
-            let number = endpoint_log.number();
-            return endpoint_log.health.count_failure(&endpoint, number, &why, clock::now());
+            let partition = endpoint_log.partition.id();
+            return endpoint_log.health.count_failure(&endpoint, partition, &why, clock::now());
         }
     };
     let mut attempts = Attempts::new();
@@ -72,15 +72,15 @@ async fn deliver(
         events.truncate(attempts.size());
         let (Some(first), Some(last)) = (events.first(), events.last()) else { return };
         let end = last.sequence + 1;
-        let number = endpoint_log.number();
+        let partition = endpoint_log.partition.id();
         let stream = endpoint_log.reader.stream().0;
-        let id = format!("{stream}-{number}-{}-{}", first.sequence, last.sequence);
+        let id = format!("{stream}-{partition}-{}-{}", first.sequence, last.sequence);
         let body: Vec<Value> =
-            events.iter().map(|event| render::event_with_position(number, event)).collect();
+            events.iter().map(|event| render::event_with_position(partition, event)).collect();
         let body = Value::Array(body).to_string().into();
         let now = clock::now();
         let endpoint = Destination::Endpoint(&endpoint_log.endpoint);
-        let mut spans = ironhub_traces::deliver(number, endpoint, &events);
+        let mut spans = ironhub_traces::deliver(partition, endpoint, &events);
         let failure = match client.post(&id, now.0 / 1000, body).await {
             Ok(()) => {
                 attempts.on_success();
@@ -89,7 +89,7 @@ async fn deliver(
                 let count = events.len() as u64;
                 return endpoint_log.health.count_delivered(
                     &endpoint_log.endpoint,
-                    number,
+                    partition,
                     count,
                     clock::now(),
                 );
@@ -100,13 +100,13 @@ async fn deliver(
         drop(spans);
         tracing::debug!(
             endpoint = endpoint_log.endpoint,
-            number,
+            %partition,
             why = failure.why,
             "failed to deliver events"
         );
         endpoint_log.health.count_failure(
             &endpoint_log.endpoint,
-            number,
+            partition,
             &failure.why,
             clock::now(),
         );

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use ironhub_api::requests::connections::{ConnectionPage, ConnectionView};
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 
 use super::Devices;
 use crate::leader::actor::Directory;
@@ -17,7 +17,7 @@ const RESUME_TIME: Duration = Duration::from_secs(1);
 impl Devices<'_> {
     pub(in crate::leader) async fn list_connections(
         self,
-        partition: u32,
+        partition: PartitionId,
         after: Option<&DeviceId>,
         max: usize,
     ) -> Result<ConnectionPage, HubError> {

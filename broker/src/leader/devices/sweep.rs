@@ -63,9 +63,9 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
     let Some(value) = index::index_value(&"Connected".into()) else { return Ok(()) };
     let mut after = None;
     loop {
-        let connected = directory.context().read(|store, group| {
+        let connected = directory.context().read(|store, partition| {
             let place = (index::CONNECTION_STATE, value.as_slice());
-            records::list_indexed(store, group, place, after.as_ref(), QUEUES_AT_ONCE)
+            records::list_indexed(store, partition, place, after.as_ref(), QUEUES_AT_ONCE)
         })?;
         let Some(last) = connected.last() else { return Ok(()) };
         after = Some(last.clone());
@@ -100,8 +100,8 @@ async fn sweep_partition(
         return Ok(());
     }
     let now = clock::hub_time().running;
-    let due =
-        context.read(|store, group| records::c2d_due(store, group, now, last, QUEUES_AT_ONCE))?;
+    let due = context
+        .read(|store, partition| records::c2d_due(store, partition, now, last, QUEUES_AT_ONCE))?;
     stream::iter(due)
         .for_each_concurrent(UNDER_WAY_MAX, |identity| async move {
             if let Err(error) = sweep_queue(directory, identity).await {

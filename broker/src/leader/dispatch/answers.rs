@@ -262,7 +262,7 @@ answers! { leader:
     };
     LogInEdgeDevice { device, credentials } => leader.gateways().log_in_edge_device(device, &credentials).await;
 
-    GetAppliedIndex { group } => Ok(*leader.state.partition(group).applied_index().borrow());
+    GetAppliedIndex { partition } => Ok(*leader.state.partition(partition).applied_index().borrow());
     StoreDevice { mode, request } => leader.registry().store_device(mode, request).await;
     StoreOperation { operation } => leader.registry().store_operation(operation).await;
     VerifyCredentials { identity, credentials } => {

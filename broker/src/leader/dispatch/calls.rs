@@ -6,9 +6,8 @@ use futures_util::future::join_all;
 use ironhub_api::requests::nodes::RenewFacts;
 use ironhub_api::requests::steps::{DispatchMethod, GetAppliedIndex};
 use ironhub_api::{Effect, Place, Request, wire};
-use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -40,31 +39,32 @@ impl Leader {
     where
         Self: Answer<R>,
     {
-        match (request.place(), self.find_group(request.place())?) {
+        match (request.place(), self.find_partition(request.place())?) {
             (Place::Node(node), _) if node != self.state.links.network.node() => {
                 self.call_node(node, request).await
             }
             (Place::Hub, _) if self.system.is_some() => Box::pin(self.answer(request)).await,
             (_, None) => Box::pin(self.answer(request)).await,
-            (_, Some(group)) => Box::pin(self.call_leader(group, request)).await,
+            (_, Some(partition)) => Box::pin(self.call_leader(partition, request)).await,
         }
     }
 
     /// The partition whose leader answers at this place.
-    fn find_group(&self, place: Place<'_>) -> Result<Option<u32>, HubError> {
+    fn find_partition(&self, place: Place<'_>) -> Result<Option<PartitionId>, HubError> {
+        let count = self.partition_count();
         Ok(match place {
-            Place::Device(device) => Some(self.state.partition_of(device) + 1),
-            Place::Partition(number) if number < self.facts().partitions => Some(number + 1),
-            Place::Partition(number) => {
-                return Err(HubError::InvalidArgument(format!("no partition {number}")));
+            Place::Device(device) => Some(self.state.partition_of(device)),
+            Place::Partition(id @ PartitionId::Device(number)) if number < count => Some(id),
+            Place::Partition(id) => {
+                return Err(HubError::InvalidArgument(format!("no partition {id}")));
             }
-            Place::Hub => Some(0),
+            Place::Hub => Some(PartitionId::System),
             Place::Node(_) | Place::Here => None,
         })
     }
 
-    async fn call_node<R: Request>(&self, node: u64, request: R) -> Result<R::Reply, HubError> {
-        let unreachable = HubError::NoLeader { partition: 0 };
+    async fn call_node<R: Request>(&self, node: NodeId, request: R) -> Result<R::Reply, HubError> {
+        let unreachable = HubError::NoLeader { partition: PartitionId::System };
         let Some(link) = self.state.links.to(node) else { return Err(unreachable) };
         match link.call(R::KIND, Terms::default(), wire::encode(&request).into()).await {
             Attempt::Answered(result) => result,
@@ -72,18 +72,22 @@ impl Leader {
         }
     }
 
-    async fn call_leader<R: Request>(&self, group: u32, request: R) -> Result<R::Reply, HubError>
+    async fn call_leader<R: Request>(
+        &self,
+        partition: PartitionId,
+        request: R,
+    ) -> Result<R::Reply, HubError>
     where
         Self: Answer<R>,
     {
-        let no_leader = HubError::NoLeader { partition: group };
+        let no_leader = HubError::NoLeader { partition };
         let is_change = matches!(R::EFFECT, Effect::Change | Effect::OrderedChange);
         let may_move = self.state.links.has_others();
-        let order = &self.state.orders[group as usize];
+        let order = &self.state.orders[partition.index()];
         let turn = (may_move && R::EFFECT == Effect::OrderedChange).then(|| order.join());
         let deadline = Instant::now() + LEADER_TIME;
         loop {
-            let target = self.find_leader(group, R::KIND, deadline).await?;
+            let target = self.find_leader(partition, R::KIND, deadline).await?;
             if let Some(turn) = &turn {
                 let changed = turn.wait();
                 if !turn.take(target.term) {
@@ -92,10 +96,10 @@ impl Leader {
                 }
             }
             let grace = if is_change { OUTCOME_TIME } else { HANDOVER_TIME };
-            match self.attempt(group, &target, &request, grace).await? {
+            match self.attempt(partition, &target, &request, grace).await? {
                 // A change of the system partition may have several steps, of which the first has taken effect.
                 Attempt::Answered(Err(error))
-                    if error == no_leader && (group > 0 || !is_change) => {}
+                    if error == no_leader && (partition != PartitionId::System || !is_change) => {}
                 Attempt::Answered(Err(HubError::ShuttingDown)) if may_move && !is_change => {}
                 Attempt::Answered(Err(HubError::ShuttingDown)) if target.link.is_some() => {
                     return Err(HubError::OutcomeUnknown);
@@ -105,20 +109,20 @@ impl Leader {
                 Attempt::Refused | Attempt::Lost => {}
             }
             turn.iter().for_each(Turn::postpone);
-            self.pause(group, &target, deadline).await?;
+            self.pause(partition, &target, deadline).await?;
         }
     }
 
     /// Waits until this node has the current facts and knows the leader of a partition.
     pub(crate) async fn find_leader(
         &self,
-        group: u32,
+        partition: PartitionId,
         kind: u32,
         deadline: Instant,
     ) -> Result<Target, HubError> {
         let links = &self.state.links;
         let needs_facts = kind != RenewFacts::KIND;
-        if let Some(target) = links.leaders.get(group)
+        if let Some(target) = links.leaders.get(partition)
             && (!needs_facts || self.facts().condition.lease.is_valid())
         {
             return Ok(target);
@@ -128,26 +132,25 @@ impl Leader {
                 self.wait_for_facts().await.ok()?;
             }
             let patience = if links.has_others() { LEADER_TIME } else { Duration::ZERO };
-            links.leaders.find(group, patience).await
+            links.leaders.find(partition, patience).await
         };
         let found = timeout_at(deadline, found).await.ok().flatten();
-        found.ok_or(HubError::NoLeader { partition: group })
+        found.ok_or(HubError::NoLeader { partition })
     }
 
     /// Waits before the next attempt, after `target` has refused one. Returns `NoLeader` if there must be none.
     pub(crate) async fn pause(
         &self,
-        group: u32,
+        partition: PartitionId,
         target: &Target,
         deadline: Instant,
     ) -> Result<(), HubError> {
         let links = &self.state.links;
         if !links.has_others() || Instant::now() >= deadline {
-            return Err(HubError::NoLeader { partition: group });
+            return Err(HubError::NoLeader { partition });
         }
-        let _ =
-            timeout(RETRY_PAUSE, links.leaders.wait_for(group, |current| current != Some(target)))
-                .await;
+        let moved = links.leaders.wait_for(partition, |current| current != Some(target));
+        let _ = timeout(RETRY_PAUSE, moved).await;
         Ok(())
     }
 
@@ -155,7 +158,7 @@ impl Leader {
     /// as the leader of the system partition, and its term has ended.
     async fn attempt<R: Request>(
         &self,
-        group: u32,
+        partition: PartitionId,
         target: &Target,
         request: &R,
         grace: Duration,
@@ -178,7 +181,7 @@ impl Leader {
         Ok(tokio::select! {
             biased;
             attempt = link.call(R::KIND, terms, wire::encode(request).into()) => attempt,
-            () = self.state.links.leaders.wait_for_successor(group, target, grace) => Attempt::Lost,
+            () = self.state.links.leaders.wait_for_successor(partition, target, grace) => Attempt::Lost,
         })
     }
 
@@ -191,12 +194,12 @@ impl Leader {
     where
         Self: Answer<R>,
     {
-        let group = match self.find_group(request.place()) {
-            Ok(Some(group)) => group,
+        let id = match self.find_partition(request.place()) {
+            Ok(Some(id)) => id,
             Ok(None) => return Some(self.answer(request).await),
             Err(error) => return Some(Err(error)),
         };
-        let (leader, partition) = self.admit(group, terms, R::KIND != RenewFacts::KIND)?;
+        let (leader, partition) = self.admit(id, terms, R::KIND != RenewFacts::KIND)?;
         let result = leader.answer(request).await;
         // A leader has applied everything that was acknowledged. So a reply is current if the node still led afterwards.
         let depends_on_records = match &result {
@@ -212,15 +215,15 @@ impl Leader {
     /// Returns this node in its role for a partition, if it may act as the leader in these terms.
     pub(in crate::leader) fn admit(
         &self,
-        group: u32,
+        id: PartitionId,
         terms: Terms,
         needs_facts: bool,
     ) -> Option<(Self, Partition)> {
         let state = &self.state;
-        let partition = state.partition(group).in_term(Some(terms.leader));
+        let partition = state.partition(id).in_term(Some(terms.leader));
         // The scope of a term is there when the term is announced.
         let is_announced =
-            state.links.leaders.get(group) == Some(Target { term: terms.leader, link: None });
+            state.links.leaders.get(id) == Some(Target { term: terms.leader, link: None });
         let is_fenced = terms.system != 0 && terms.system < self.newest_system_term();
         let has_facts = !needs_facts || self.facts().condition.lease.is_valid();
         // Without other nodes, nobody can have taken over during a pause.
@@ -229,14 +232,19 @@ impl Leader {
         if !is_announced || !is_led || is_fenced || !has_facts {
             return None;
         }
-        let leader = if group == 0 { self.as_system_leader()? } else { Self::new(state.clone()) };
+        let leader = if id == PartitionId::System {
+            self.as_system_leader()?
+        } else {
+            Self::new(state.clone())
+        };
         Some((leader, partition))
     }
 
     /// A node with a lease knows the term in which a leader of the system partition runs tasks.
     fn newest_system_term(&self) -> u64 {
-        let announced = self.state.links.leaders.get(0).map_or(0, |target| target.term);
-        announced.max(self.state.partition(0).leadership().borrow().term)
+        let announced =
+            self.state.links.leaders.get(PartitionId::System).map_or(0, |target| target.term);
+        announced.max(self.state.partition(PartitionId::System).leadership().borrow().term)
     }
 
     /// Calls a direct method and waits for the response, within the timeouts of the call. If the leader moves, the call is
@@ -248,7 +256,7 @@ impl Leader {
         identity: &IdentityId,
         call: MethodCall,
     ) -> Result<MethodAnswer, HubError> {
-        let group = self.state.partition_of(&identity.device) + 1;
+        let partition = self.state.partition_of(&identity.device);
         let started = Instant::now();
         let MethodCall { connect_timeout, response_timeout, .. } = call;
         let id = rand::random();
@@ -256,13 +264,13 @@ impl Leader {
             DispatchMethod { identity: identity.clone(), call, id, repeated_after: None };
         let mut deadline = started + LEADER_TIME;
         let error = loop {
-            let target = match self.find_leader(group, DispatchMethod::KIND, deadline).await {
+            let target = match self.find_leader(partition, DispatchMethod::KIND, deadline).await {
                 Ok(target) => target,
                 Err(error) => break error,
             };
             let began = Instant::now();
             request.repeated_after = request.repeated_after.map(|_| began - started);
-            let attempt = Box::pin(self.attempt(group, &target, &request, HANDOVER_TIME));
+            let attempt = Box::pin(self.attempt(partition, &target, &request, HANDOVER_TIME));
             let attempt = if request.repeated_after.is_some() {
                 let waited_seconds = response_timeout.as_secs() as u32;
                 let attempt = timeout_at(started + connect_timeout + response_timeout, attempt);
@@ -287,7 +295,7 @@ impl Leader {
             }
             // Waiting for the device is no waiting for a leader.
             deadline += began.elapsed();
-            if let Err(error) = self.pause(group, &target, deadline).await {
+            if let Err(error) = self.pause(partition, &target, deadline).await {
                 break error;
             }
         };
@@ -295,10 +303,10 @@ impl Leader {
     }
 
     /// Waits until the replica of a partition on this node has every change that was acknowledged before this call.
-    pub(crate) async fn catch_up(&self, group: u32) -> Result<(), HubError> {
-        let index = self.call(GetAppliedIndex { group }).await?;
+    pub(crate) async fn catch_up(&self, partition: PartitionId) -> Result<(), HubError> {
+        let index = self.call(GetAppliedIndex { partition }).await?;
         let index = if Defect::ReplicaNotCaughtUp.is_seeded() { 0 } else { index };
-        self.wait_until_applied(group, index, LEADER_TIME).await
+        self.wait_until_applied(partition, index, LEADER_TIME).await
     }
 
     /// Like [`Self::catch_up`], for all device partitions.
@@ -307,7 +315,7 @@ impl Leader {
     }
 
     async fn catch_up_each(&self) -> Vec<Result<(), HubError>> {
-        join_all((1..=self.facts().partitions).map(|group| self.catch_up(group))).await
+        join_all(self.device_partitions().map(|partition| self.catch_up(partition))).await
     }
 
     /// Queries that see every change that was acknowledged before this call. They fail if they need a partition for which
@@ -317,14 +325,16 @@ impl Leader {
         let queries = self.state.queries();
         let is_readable = {
             let are_current = are_current.clone();
-            move |group: GroupId| group.0 == 0 || are_current[group.0 as usize - 1]
+            move |partition: PartitionId| {
+                partition == PartitionId::System || are_current[partition.device_index()]
+            }
         };
         let store = GuardedStore::new(self.state.shared_store(), is_readable);
         queries.of(queries.contexts().iter().zip(are_current).map(|(context, is_current)| {
             if is_current && context.partition().has_lead() {
                 return context.clone();
             }
-            context.for_query(store.clone(), self.registry().fetch_activity(context.number()))
+            context.for_query(store.clone(), self.registry().fetch_activity(context.id()))
         }))
     }
 }

@@ -15,6 +15,7 @@ use ironhub_api::requests::nodes::{
 use ironhub_api::wire;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -115,7 +116,7 @@ impl Leader {
     /// Waits until this node has the current facts. Returns `NoLeader` if it has no contact with the majority.
     pub(crate) async fn wait_for_facts(&self) -> Result<(), HubError> {
         let is_valid = self.facts().condition.lease.wait(LEADER_TIME).await;
-        if is_valid { Ok(()) } else { Err(HubError::NoLeader { partition: 0 }) }
+        if is_valid { Ok(()) } else { Err(HubError::NoLeader { partition: PartitionId::System }) }
     }
 
     /// Renews the lease of this node, until dropped.
@@ -144,7 +145,7 @@ impl Leader {
     }
 
     fn is_only_replica(&self) -> bool {
-        let system = self.state.partition(0);
+        let system = self.state.partition(PartitionId::System);
         system.has_lead() && !system.has_peers()
     }
 
@@ -156,18 +157,18 @@ impl Leader {
         if self.state.load_facts()? == version.digest {
             return Ok(());
         }
-        self.wait_until_applied(0, version.index, LEASE_TIME).await?;
+        self.wait_until_applied(PartitionId::System, version.index, LEASE_TIME).await?;
         self.state.load_facts().map(drop)
     }
 
     /// Waits at most `patience` until the replica on this node has applied an index.
     pub(in crate::leader) async fn wait_until_applied(
         &self,
-        group: u32,
+        id: PartitionId,
         index: u64,
         patience: Duration,
     ) -> Result<(), HubError> {
-        let partition = self.state.partition(group);
+        let partition = self.state.partition(id);
         let mut applied = partition.applied_index();
         match timeout(patience, applied.wait_for(|applied| *applied >= index)).await {
             Ok(Ok(_)) if partition.is_complete() => Ok(()),
@@ -176,7 +177,7 @@ impl Leader {
     }
 
     /// Grants a lease. The caller confirms afterwards that this node still leads.
-    pub(in crate::leader) fn grant_lease(&self, node: u64) -> Result<FactsVersion, HubError> {
+    pub(in crate::leader) fn grant_lease(&self, node: NodeId) -> Result<FactsVersion, HubError> {
         // Noted first, so that a later change either is in this version or waits for this node.
         self.system()?.leases.lock().insert(node, Instant::now());
         self.current_version()
@@ -184,7 +185,10 @@ impl Leader {
 
     fn current_version(&self) -> Result<FactsVersion, HubError> {
         let digest = self.state.load_facts()?;
-        Ok(FactsVersion { index: *self.state.partition(0).applied_index().borrow(), digest })
+        Ok(FactsVersion {
+            index: *self.state.partition(PartitionId::System).applied_index().borrow(),
+            digest,
+        })
     }
 
     /// Puts the changed keys in the data directory into force on this node, and issues the certificates that follow from them.

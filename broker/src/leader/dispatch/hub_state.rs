@@ -8,7 +8,7 @@ use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -73,7 +73,7 @@ impl HubState {
         });
         Arc::new(Self {
             directories: directories.collect(),
-            links: Links::new(network, partitions.len()),
+            links: Links::new(network, facts.partitions),
             orders: partitions.iter().map(|_| CallOrder::default()).collect(),
             system: ArcSwapOption::empty(),
             queries: Queries::default(),
@@ -95,11 +95,13 @@ impl HubState {
 
     /// Replaces the scope of a partition: this node leads it in `term`, or does not lead it. Work of the former scope that is
     /// still running has no effect, because its commands are refused.
-    pub(crate) fn lead(&self, group: u32, term: Option<u64>) {
-        let partition = self.partition(group).in_term(term);
-        match group.checked_sub(1) {
-            None => self.system.store(term.map(|term| SystemScope::new(self, partition, term))),
-            Some(number) => {
+    pub(crate) fn lead(&self, id: PartitionId, term: Option<u64>) {
+        let partition = self.partition(id).in_term(term);
+        match id {
+            PartitionId::System => {
+                self.system.store(term.map(|term| SystemScope::new(self, partition, term)))
+            }
+            PartitionId::Device(_) => {
                 // The sessions of this node survive the election of its own replica, too.
                 let awaits_sessions = term.is_some()
                     && partition.has_peers()
@@ -107,16 +109,16 @@ impl HubState {
                 let store = self.store.clone();
                 let context =
                     PartitionContext::new(partition, store, self.facts.clone(), awaits_sessions);
-                let directory = Directory::new(context, self.worker(number).clone());
-                self.directories[number as usize].store(Arc::new(directory));
+                let directory = Directory::new(context, self.worker(id).clone());
+                self.directories[id.device_index()].store(Arc::new(directory));
             }
         }
-        self.links.leaders.announce(group, term, None);
+        self.links.leaders.announce(id, term, None);
     }
 
     /// The thread of the actors of a device partition.
-    pub(crate) fn worker(&self, partition: u32) -> &ArbiterHandle {
-        &self.workers[partition as usize % self.workers.len()]
+    pub(crate) fn worker(&self, partition: PartitionId) -> &ArbiterHandle {
+        &self.workers[partition.device_index() % self.workers.len()]
     }
 
     /// The records that this node has applied.
@@ -213,9 +215,9 @@ impl HubState {
         self.queries.of(self.directories().iter().map(|directory| directory.context().clone()))
     }
 
-    /// A partition, in no particular term. Group 0 is the system partition.
-    pub(crate) fn partition(&self, group: u32) -> &Partition {
-        &self.partitions[group as usize]
+    /// A partition, in no particular term.
+    pub(crate) fn partition(&self, partition: PartitionId) -> &Partition {
+        &self.partitions[partition.index()]
     }
 
     pub(crate) fn facts(&self) -> &Arc<NodeFacts> {
@@ -226,22 +228,21 @@ impl HubState {
         self.directories.iter().map(ArcSwap::load_full).collect()
     }
 
-    /// The directory of the device partition with this number, starting at 0.
-    pub(crate) fn directory_at(&self, partition: u32) -> Result<Arc<Directory>, HubError> {
-        let directory = self.directories.get(partition as usize).map(ArcSwap::load_full);
+    /// The directory of a device partition.
+    pub(crate) fn directory_at(&self, partition: PartitionId) -> Result<Arc<Directory>, HubError> {
+        let directory = self.directories.get(partition.device_index()).map(ArcSwap::load_full);
         directory.ok_or_else(|| HubError::InvalidArgument(format!("no partition {partition}")))
     }
 
-    /// The number of the partition of a device, starting at 0.
-    pub(crate) fn partition_of(&self, device: &DeviceId) -> u32 {
+    pub(crate) fn partition_of(&self, device: &DeviceId) -> PartitionId {
         partition_of(device.as_str().as_bytes(), self.facts.partitions)
     }
 
     pub(crate) fn directory(&self, device: &DeviceId) -> Arc<Directory> {
-        self.directories[self.partition_of(device) as usize].load_full()
+        self.directories[self.partition_of(device).device_index()].load_full()
     }
 
     pub(crate) fn context(&self, device: &DeviceId) -> Arc<PartitionContext> {
-        self.directories[self.partition_of(device) as usize].load().context().clone()
+        self.directories[self.partition_of(device).device_index()].load().context().clone()
     }
 }

@@ -4,6 +4,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_domain::ids::PartitionId;
+
 use crate::defects::Defect;
 use crate::leader::actor::Directory;
 use crate::leader::devices::sweep::{reset_stale_connections, sweep};
@@ -17,15 +19,15 @@ const PASSIVATE_EVERY: Duration = Duration::from_secs(5);
 /// Follows the leadership of a partition, until dropped. `run` starts with each term, and is dropped at its end.
 pub(crate) async fn follow<F: Future<Output = ()>>(
     state: &HubState,
-    group: u32,
+    id: PartitionId,
     run: impl Fn() -> F,
 ) {
-    let partition = state.partition(group);
+    let partition = state.partition(id);
     let mut leadership = partition.leadership();
     while let Ok(term) =
         leadership.wait_for(|leadership| leadership.leading).await.map(|leadership| leadership.term)
     {
-        state.lead(group, Some(term));
+        state.lead(id, Some(term));
         let work = async {
             run().await;
             pending::<()>().await;
@@ -36,15 +38,20 @@ pub(crate) async fn follow<F: Future<Output = ()>>(
             () = scope.wait_for_end(), if !Defect::TaskOutlivesTerm.is_seeded() => {}
             () = work => {}
         }
-        state.lead(group, None);
+        state.lead(id, None);
     }
 }
 
 impl Leader {
     /// Runs the background work of a device partition's leader, until dropped. Actors leave memory after `idle`, and nodes
     /// have `patience` to attach their sessions.
-    pub(crate) async fn maintain_partition(&self, number: u32, idle: Duration, patience: Duration) {
-        let Ok(directory) = self.state.directory_at(number) else { return };
+    pub(crate) async fn maintain_partition(
+        &self,
+        partition: PartitionId,
+        idle: Duration,
+        patience: Duration,
+    ) {
+        let Ok(directory) = self.state.directory_at(partition) else { return };
         let context = directory.context();
         tokio::join!(
             sweep(&directory),

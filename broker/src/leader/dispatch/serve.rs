@@ -12,6 +12,7 @@ use ironhub_api::session::{CloseReason, Control, SessionEvent, SessionReply};
 use ironhub_api::wire;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::LockToken;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
@@ -26,7 +27,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// One link. Its calls and sessions are bounded by the connections of the other node.
 struct Server {
     leader: Leader,
-    node: u64,
+    node: NodeId,
     /// Later links have higher numbers.
     number: u64,
     outbox: Arc<Outbox>,
@@ -36,7 +37,7 @@ struct Server {
 }
 
 struct Slot {
-    partition: u32,
+    partition: PartitionId,
     port: Arc<RemotePort>,
     /// `None` while it attaches.
     session: Option<LocalSession>,
@@ -46,7 +47,7 @@ impl Leader {
     /// Serves a link of another node. After its end, keeps its sessions until they are resumed, at most for `patience`.
     pub(crate) async fn serve(
         self,
-        node: u64,
+        node: NodeId,
         lane: Lane,
         stream: Box<dyn Stream>,
         patience: Duration,
@@ -66,7 +67,7 @@ impl Leader {
             error = exchange(stream, &server.outbox, || links.is_usable(node), receive) => error,
             never = server.announce(lane) => match never {},
         };
-        tracing::debug!(node, lane = lane.number, %error, "a link of another node has ended");
+        tracing::debug!(node = node.0, lane = lane.number, %error, "a link of another node has ended");
         server.tasks.take().into_values().for_each(|task| task.abort());
         server.wait_for_resumes(patience).await;
     }
@@ -77,17 +78,17 @@ impl Server {
     async fn announce(&self, lane: Lane) -> std::convert::Infallible {
         let leaders = &self.leader.state.links.leaders;
         let mut changes = leaders.watch();
-        let mut announced = vec![None; self.leader.partitions() as usize + 1];
+        let all = PartitionId::all(self.leader.partition_count());
+        let mut announced: Vec<_> =
+            all.filter(|id| lane.carries(*id)).map(|id| (id, None)).collect();
         loop {
-            for (group, known) in
-                (0..).zip(&mut announced).filter(|(group, _)| lane.carries(*group))
-            {
+            for (partition, known) in &mut announced {
                 let term = leaders
-                    .get(group)
+                    .get(*partition)
                     .filter(|target| target.link.is_none())
                     .map(|target| target.term);
                 if std::mem::replace(known, term) != term {
-                    self.outbox.send(&ToCaller::Leads { group, term });
+                    self.outbox.send(&ToCaller::Leads { partition: *partition, term });
                 }
             }
             // The sender lives as long as the hub.
@@ -117,8 +118,8 @@ impl Server {
                 }
             }
             ToLeader::Control { session, control } => self.control(session, control),
-            ToLeader::Resumed { group, term } => {
-                self.leader.logins().note_resumed(self.node, self.number, group, term);
+            ToLeader::Resumed { partition, term } => {
+                self.leader.logins().note_resumed(self.node, self.number, partition, term);
             }
         }
     }
@@ -203,7 +204,8 @@ impl Server {
                 })
                 .collect();
             let mut sessions = self.sessions.borrow_mut();
-            for (_, slot) in sessions.extract_if(|_, slot| are_over[slot.partition as usize]) {
+            for (_, slot) in sessions.extract_if(|_, slot| are_over[slot.partition.device_index()])
+            {
                 let stop = Some(CloseReason::NodeLost);
                 if let Some(mut session) = slot.session {
                     session.control(Control { stop, end: true, ..Control::default() });

@@ -12,7 +12,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use ironhub_api::requests::steps::ReviewChildren;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 
 use super::Gateways;
 use crate::leader::actor::GatewayKey;
@@ -79,7 +79,7 @@ impl Gateways<'_> {
         let mut scopes: Vec<String> = change.scope.into_iter().collect();
         let mut seen: HashSet<String> = scopes.iter().cloned().collect();
         while let Some(scope) = scopes.pop() {
-            let reviews = (0..self.parts()).map(|partition| {
+            let reviews = self.leader.device_partitions().map(|partition| {
                 self.leader.call(ReviewChildren { partition, scope: scope.clone() })
             });
             for review in join_all(reviews).await {
@@ -97,13 +97,13 @@ impl Gateways<'_> {
     /// Checks the sessions of the children of an edge device in one partition. Returns their own scopes.
     pub(in crate::leader) async fn review_children(
         self,
-        partition: u32,
+        partition: PartitionId,
         scope: &str,
     ) -> Result<Vec<String>, HubError> {
         let mut scopes = Vec::new();
         let mut after = None;
         loop {
-            let found = self.children(partition + 1, scope, after, CHILDREN_AT_ONCE, false).await?;
+            let found = self.children(partition, scope, after, CHILDREN_AT_ONCE, false).await?;
             let mut reviews = Vec::new();
             for (child, _) in &found.devices {
                 reviews.push(self.review_gateway_sessions(&child.id));

@@ -5,7 +5,7 @@ use ironhub_api::views::ScopeIdentities;
 use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::edge::{ScopePage, ScopePosition};
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::limits::SCOPE_PAGE_MAX;
 use serde_json::Value;
 
@@ -52,13 +52,15 @@ impl Gateways<'_> {
             return Err(not_below(&edge.id, gateway));
         }
         let mut page = ScopePage::new(edge, from, entries_max.clamp(1, SCOPE_PAGE_MAX));
-        while page.room() > 0 && !self.is_scope_end(page.position()) {
-            if page.position().part == 0 {
+        while page.room() > 0
+            && let Some(partition) = self.partition_at(page.position())
+        {
+            if partition == PartitionId::System {
                 let edge = page.edge().clone();
                 let modules = self.leader.call(ListModules { device: edge.id.clone() }).await?;
                 page.take(edge, modules.into_iter().map(|module| module.identity).collect());
             } else {
-                self.take_children(&mut page).await?;
+                self.take_children(&mut page, partition).await?;
             }
             if page.room() > 0 {
                 page.end_part();
@@ -68,7 +70,12 @@ impl Gateways<'_> {
     }
 
     pub(crate) fn is_scope_end(self, at: &ScopePosition) -> bool {
-        at.part > self.parts()
+        self.partition_at(at).is_none()
+    }
+
+    /// The system partition has no children, so it stands for the edge device itself.
+    fn partition_at(self, at: &ScopePosition) -> Option<PartitionId> {
+        PartitionId::all(self.leader.partition_count()).nth(at.part as usize)
     }
 
     /// Returns one identity for a gateway: a device, or a module with its device. `edge` is the edge device to which
@@ -98,14 +105,17 @@ impl Gateways<'_> {
         }
     }
 
-    /// Adds children from the partition of the current position to the page.
-    async fn take_children(self, page: &mut ScopePage) -> Result<(), HubError> {
+    /// Adds children from a partition to the page.
+    async fn take_children(
+        self,
+        page: &mut ScopePage,
+        partition: PartitionId,
+    ) -> Result<(), HubError> {
         let Some(scope) = page.edge().own_scope().cloned() else { return Ok(()) };
-        let part = page.position().part;
-        self.leader.catch_up(part).await?;
+        self.leader.catch_up(partition).await?;
         let mut after = page.position().after.as_ref().map(|after| after.device.clone());
         while page.room() > 0 {
-            let found = self.children(part, &scope, after, page.room(), true).await?;
+            let found = self.children(partition, &scope, after, page.room(), true).await?;
             for (device, modules) in found.devices {
                 page.take(device, modules);
             }
@@ -122,13 +132,13 @@ impl Gateways<'_> {
     /// modules than fit into a page.
     pub(super) async fn children(
         self,
-        part: u32,
+        partition: PartitionId,
         scope: &str,
         after: Option<DeviceId>,
         max: usize,
         with_modules: bool,
     ) -> Result<Children, HubError> {
-        let directory = self.leader.state.directory_at(part.wrapping_sub(1)).ok();
+        let directory = self.leader.state.directory_at(partition).ok();
         let value = index::index_value(&Value::from(scope));
         let (Some(directory), Some(value)) = (directory, value) else {
             return Ok(Children::default());
@@ -137,27 +147,24 @@ impl Gateways<'_> {
         let queries = self.leader.queries();
         let children = queries.read(move || {
             let store = context.store();
-            let group = context.partition().group();
             let place = (index::PARENT, value.as_slice());
             let behind = after.clone().map(IdentityId::device);
-            let found = records::list_indexed(store, group, place, behind.as_ref(), max)?;
+            let found = records::list_indexed(store, partition, place, behind.as_ref(), max)?;
             let last = found.last().map(|last| last.device.clone());
             let mut devices = Vec::with_capacity(found.len());
             let ids = after.filter(|_| with_modules).into_iter();
             for id in ids.chain(found.into_iter().map(|found| found.device)) {
                 // The device may have been deleted after the index was read.
-                let Some(device) = records::device(store, group, &id)? else { continue };
-                let modules =
-                    if with_modules { records::modules(store, group, &id)? } else { Vec::new() };
+                let Some(device) = records::device(store, partition, &id)? else { continue };
+                let modules = if with_modules {
+                    records::modules(store, partition, &id)?
+                } else {
+                    Vec::new()
+                };
                 devices.push((device, modules));
             }
             Ok(Children { devices, last })
         });
         children.await?.map_err(hub_error)
-    }
-
-    /// The number of device partitions of the hub.
-    pub(super) fn parts(self) -> u32 {
-        self.leader.facts().partitions
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
 use ironhub_api::requests::inspection::Position;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
@@ -46,11 +47,11 @@ impl Cursor {
 
 /// The cursors by log, consumer group and partition.
 #[derive(Default)]
-pub(crate) struct Cursors(Mutex<HashMap<(Stream, String, u32), Arc<Cursor>>>);
+pub(crate) struct Cursors(Mutex<HashMap<(Stream, String, PartitionId), Arc<Cursor>>>);
 
 impl Cursors {
     /// Returns the cursor for a reader, which counts as attached until it drops the cursor.
-    pub(crate) fn open(&self, stream: Stream, group: &str, partition: u32) -> Arc<Cursor> {
+    pub(crate) fn open(&self, stream: Stream, group: &str, partition: PartitionId) -> Arc<Cursor> {
         let mut cursors = self.0.lock();
         if cursors.len() >= CURSORS_MAX {
             cursors.retain(|_, cursor| Arc::strong_count(cursor) > 1);

@@ -6,9 +6,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use ironhub_api::Request;
 use ironhub_api::requests::receivers::{FindPosition, GetEventLog, ReadEvents};
-use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
 use ironhub_domain::partition::{EventLog, HubInfo, Stream};
 use ironhub_domain::routing::EndpointKind;
@@ -42,7 +42,7 @@ impl HubEvents {
     }
 
     fn of(info: HubInfo, leader: Leader, stream: Stream) -> Result<Self, HubError> {
-        let readers = (0..info.partitions)
+        let readers = PartitionId::devices(info.partitions)
             .map(|partition| leader.event_logs().open_reader(partition, stream));
         Ok(Self { readers: readers.collect::<Result<_, _>>()?, info, leader, stream })
     }
@@ -71,20 +71,18 @@ impl EventLogs<'_> {
     /// A reader of the replica on this node.
     pub(in crate::leader) fn open_reader(
         self,
-        partition: u32,
+        partition: PartitionId,
         stream: Stream,
     ) -> Result<EventReader, HubError> {
-        // Group 0 is the system partition.
-        let group = GroupId(partition.saturating_add(1));
-        let watermark = self.leader.state.watermarks.subscribe(group, stream);
+        let watermark = self.leader.state.watermarks.subscribe(partition, stream);
         let watermark = watermark
             .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))?;
-        Ok(EventReader::new(self.leader.state.shared_store(), group, stream, watermark))
+        Ok(EventReader::new(self.leader.state.shared_store(), partition, stream, watermark))
     }
 
     pub(in crate::leader) async fn find_position(
         self,
-        partition: u32,
+        partition: PartitionId,
         stream: Stream,
         position: StartPosition,
     ) -> Result<u64, HubError> {
@@ -94,7 +92,7 @@ impl EventLogs<'_> {
 
     pub(in crate::leader) async fn read_events(
         self,
-        partition: u32,
+        partition: PartitionId,
         stream: Stream,
         sequence: u64,
         bytes_max: usize,
@@ -159,17 +157,17 @@ impl EventSource for HubEvents {
         }
     }
 
-    fn watch(&self, partition: u32) -> Option<watch::Receiver<EventLog>> {
-        self.readers.get(partition as usize).map(EventReader::watermark)
+    fn watch(&self, partition: PartitionId) -> Option<watch::Receiver<EventLog>> {
+        self.readers.get(partition.device_index()).map(EventReader::watermark)
     }
 
-    fn bounds(&self, partition: u32) -> BoxFuture<'static, Result<EventLog, HubError>> {
+    fn bounds(&self, partition: PartitionId) -> BoxFuture<'static, Result<EventLog, HubError>> {
         self.call(GetEventLog { partition, stream: self.stream })
     }
 
     fn resolve(
         &self,
-        partition: u32,
+        partition: PartitionId,
         position: StartPosition,
     ) -> BoxFuture<'static, Result<u64, HubError>> {
         self.call(FindPosition { partition, stream: self.stream, position })
@@ -177,7 +175,7 @@ impl EventSource for HubEvents {
 
     fn read_from_leader(
         &self,
-        partition: u32,
+        partition: PartitionId,
         sequence: u64,
         bytes_max: usize,
     ) -> Option<BoxFuture<'static, Result<Vec<Event>, HubError>>> {
@@ -187,10 +185,10 @@ impl EventSource for HubEvents {
 
     fn read(
         &self,
-        partition: u32,
+        partition: PartitionId,
         sequence: u64,
         bytes_max: usize,
     ) -> Result<Vec<Event>, HubError> {
-        self.readers[partition as usize].read(sequence, bytes_max, READ_EVENTS_MAX)
+        self.readers[partition.device_index()].read(sequence, bytes_max, READ_EVENTS_MAX)
     }
 }

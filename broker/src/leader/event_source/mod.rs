@@ -14,6 +14,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
@@ -65,16 +66,16 @@ pub trait EventSource: Send + Sync + 'static {
 
     /// Subscribes to the counters of a partition, which change when events are added or deleted. Returns `None` if
     /// there is no such partition.
-    fn watch(&self, partition: u32) -> Option<watch::Receiver<EventLog>>;
+    fn watch(&self, partition: PartitionId) -> Option<watch::Receiver<EventLog>>;
 
     /// The counters of a partition, with all acknowledged events.
-    fn bounds(&self, partition: u32) -> BoxFuture<'static, Result<EventLog, HubError>>;
+    fn bounds(&self, partition: PartitionId) -> BoxFuture<'static, Result<EventLog, HubError>>;
 
     /// Returns the sequence number of the first event at or after this position, or `InvalidArgument` if the position
     /// is beyond the end.
     fn resolve(
         &self,
-        partition: u32,
+        partition: PartitionId,
         position: StartPosition,
     ) -> BoxFuture<'static, Result<u64, HubError>>;
 
@@ -82,7 +83,7 @@ pub trait EventSource: Send + Sync + 'static {
     /// have more events than this one.
     fn read_from_leader(
         &self,
-        _partition: u32,
+        _partition: PartitionId,
         _sequence: u64,
         _bytes_max: usize,
     ) -> Option<BoxFuture<'static, Result<Vec<Event>, HubError>>> {
@@ -91,8 +92,12 @@ pub trait EventSource: Send + Sync + 'static {
 
     /// Reads events from `sequence` or the oldest one on: at least one if there is any, and about `bytes_max` in total.
     /// Reads from disk, which takes long only for old events.
-    fn read(&self, partition: u32, sequence: u64, bytes_max: usize)
-    -> Result<Vec<Event>, HubError>;
+    fn read(
+        &self,
+        partition: PartitionId,
+        sequence: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Event>, HubError>;
 }
 
 /// Reads event logs, and admits their receivers.

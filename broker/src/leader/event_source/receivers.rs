@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use ironhub_api::requests::receivers::{Admission, Claim, ReceiverError, ReceiverKey};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::limits::RECEIVERS_PER_GROUP_AND_PARTITION_MAX;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -126,16 +127,15 @@ fn add(seats: &mut Vec<Seat>, new: Seat) -> Result<(), Box<(Seat, ReceiverError)
 
 impl EventLogs<'_> {
     /// Whether this node would learn of the eviction of a receiver of this partition.
-    pub(crate) fn has_contact(self, partition: u32) -> bool {
+    pub(crate) fn has_contact(self, partition: PartitionId) -> bool {
         let links = &self.leader.state.links;
-        self.leader.has_facts()
-            && (!links.has_others() || links.leaders.get(partition + 1).is_some())
+        self.leader.has_facts() && (!links.has_others() || links.leaders.get(partition).is_some())
     }
 
     /// Waits a while for [contact](Self::has_contact), and then for evictions that this node has missed.
-    pub(crate) async fn wait_for_contact(self, partition: u32) -> Result<(), HubError> {
+    pub(crate) async fn wait_for_contact(self, partition: PartitionId) -> Result<(), HubError> {
         self.leader.wait_for_facts().await?;
-        self.leader.state.links.leaders.find(partition + 1, LEADER_TIME).await;
+        self.leader.state.links.leaders.find(partition, LEADER_TIME).await;
         tokio::time::sleep(RELEASE_TIME).await;
         Ok(())
     }

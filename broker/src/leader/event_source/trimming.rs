@@ -17,7 +17,7 @@ const AHEAD_MS: u64 = 60_000;
 /// Applies the retention settings to the event logs of a partition, until dropped.
 pub(in crate::leader) async fn trim(hub: &HubState, partition: &Partition) {
     let facts = hub.facts();
-    let group = partition.group();
+    let id = partition.id();
     let mut changes = facts.settings.subscribe();
     loop {
         tokio::select! {
@@ -33,19 +33,19 @@ pub(in crate::leader) async fn trim(hub: &HubState, partition: &Partition) {
         let places = 0..routes.table().endpoints().len();
         let streams = places.filter_map(|place| routes.stream(place));
         for stream in std::iter::once(Stream::BUILT_IN).chain(streams) {
-            let Some(watermark) = hub.watermarks.subscribe(group, stream) else { continue };
-            let reader = EventReader::new(hub.shared_store(), group, stream, watermark);
+            let Some(watermark) = hub.watermarks.subscribe(id, stream) else { continue };
+            let reader = EventReader::new(hub.shared_store(), id, stream, watermark);
             // The next round retries.
             let time = clock::now();
             let newest = reader.bounds().last_enqueued;
             if newest.0.saturating_sub(time.0) > AHEAD_MS
                 && let Err(error) = partition.change(&Command::SetEventTime { stream, time }).await
             {
-                tracing::warn!(group = group.0, %error, "failed to correct the time of events");
+                tracing::warn!(partition = %id, %error, "failed to correct the time of events");
             }
             let now = clock::cautious_now(retention.age_ms);
             if let Err(error) = partition.retain(&reader, &retention, now).await {
-                tracing::warn!(group = group.0, %error, "failed to delete old events");
+                tracing::warn!(partition = %id, %error, "failed to delete old events");
             }
         }
     }

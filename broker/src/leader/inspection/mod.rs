@@ -14,7 +14,7 @@ mod watch;
 
 use ironhub_api::requests::inspection::Position;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{Destination, EndpointKind};
 use serde_json::{Value, json};
@@ -63,12 +63,13 @@ impl Inspector<'_> {
         let context = self.leader.state.context(&device);
         let identity = IdentityId::device(device);
         read_disk(move || {
-            let queue = context.read(|store, group| records::c2d_queue(store, group, &identity))?;
+            let queue =
+                context.read(|store, partition| records::c2d_queue(store, partition, &identity))?;
             let now = clock::hub_time();
             let mut messages = Vec::new();
             for entry in queue.entries.iter().filter(|entry| !entry.has_expired(now)) {
-                let message = context.read(|store, group| {
-                    records::c2d_message(store, group, &identity, entry.sequence)
+                let message = context.read(|store, partition| {
+                    records::c2d_message(store, partition, &identity, entry.sequence)
                 })?;
                 let Some(message) = message else { continue };
                 let mut json = json!({
@@ -88,7 +89,10 @@ impl Inspector<'_> {
         .await
     }
 
-    pub(super) async fn positions(self, partition: Option<u32>) -> Result<Vec<Position>, HubError> {
+    pub(super) async fn positions(
+        self,
+        partition: Option<PartitionId>,
+    ) -> Result<Vec<Position>, HubError> {
         let streams = list_streams(&self.leader.facts().routes.load());
         let mut positions = self.leader.state.cursors.positions();
         positions.retain(|position| {
@@ -127,7 +131,7 @@ impl Inspector<'_> {
     /// Whether the hub has ever stored a message, as far as this node has applied it.
     pub(crate) fn has_messages(self) -> bool {
         let streams = list_streams(&self.leader.facts().routes.load());
-        (0..self.leader.partitions()).any(|partition| {
+        self.leader.device_partitions().any(|partition| {
             let mut readers = streams
                 .iter()
                 .flat_map(|stream| self.leader.event_logs().open_reader(partition, *stream));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use ironhub_api::requests::inspection::{Search, SearchResult};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin, StartPosition};
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::routing::Routing;
 use ironhub_domain::time::UnixMs;
 use serde_json::Value;
@@ -27,7 +27,7 @@ type Matches = Vec<(MessageKey, Value)>;
 impl Inspector<'_> {
     pub(in crate::leader) async fn find_messages(
         self,
-        partition: u32,
+        partition: PartitionId,
         search: Search,
     ) -> Result<SearchResult, HubError> {
         let routes = self.leader.facts().routes.load_full();

@@ -90,7 +90,7 @@ impl Inspector<'_> {
         .await;
         let stored = recorded.as_ref().map(|telemetry| telemetry.stored.as_ref());
         trace["time"] = key.time.iso8601().into();
-        trace["partition"] = partition.into();
+        trace["partition"] = partition.number().into();
         trace["isRecorded"] = recorded.is_some().into();
         trace["storeSeconds"] =
             json!(stored.and_then(Result::ok).map(|duration| duration.as_secs_f64()));

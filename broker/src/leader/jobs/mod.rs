@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 
 use ironhub_api::requests::steps::{ChangeJobRows, StoreJobEvent};
 use ironhub_api::requests::tasks::ReleaseDevice;
-use ironhub_cluster::GroupId;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::event::MessageSource;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::{
     Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
 };
@@ -23,7 +22,6 @@ use ironhub_domain::{HubError, json};
 use super::system::documents::read;
 use super::{Leader, run_blocking};
 use crate::clock;
-use crate::leader::actor::Directory;
 use crate::leader::query::Queries;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
@@ -149,7 +147,7 @@ impl Jobs<'_> {
         job_type: JobType,
         identities: Vec<IdentityId>,
     ) -> Result<(), HubError> {
-        let mut of_partition: BTreeMap<u32, Vec<IdentityId>> = BTreeMap::new();
+        let mut of_partition: BTreeMap<PartitionId, Vec<IdentityId>> = BTreeMap::new();
         for identity in identities {
             of_partition
                 .entry(self.leader.state.partition_of(&identity.device))
@@ -167,7 +165,7 @@ impl Jobs<'_> {
     /// Adds or updates rows of a job in a partition. Returns the last row if more follow.
     pub(super) async fn change_job_rows(
         self,
-        partition: u32,
+        partition: PartitionId,
         command: JobCommand,
     ) -> Result<Option<IdentityId>, HubError> {
         Ok(match self.leader.change_partition(partition, &Command::Job(command)).await? {
@@ -182,7 +180,7 @@ impl Jobs<'_> {
         job: &JobId,
         action: JobRowsAction,
     ) -> Result<(), HubError> {
-        for partition in 0..self.leader.partitions() {
+        for partition in self.leader.device_partitions() {
             let mut after = None;
             loop {
                 let job = job.clone();
@@ -200,7 +198,7 @@ impl Jobs<'_> {
     /// also returns the position at which to continue.
     pub(crate) async fn unfinished_targets(
         self,
-        partition: u32,
+        partition: PartitionId,
         job: JobId,
         after: Option<IdentityId>,
         max: usize,
@@ -210,10 +208,8 @@ impl Jobs<'_> {
         run_blocking(move || {
             let mut open = Vec::new();
             let mut last = None;
-            let directory = state.directory_at(partition)?;
             let store = state.store();
-            let group = group(&directory);
-            records::visit_device_jobs(store, group, &job, after.as_ref(), &mut |row| {
+            records::visit_device_jobs(store, partition, &job, after.as_ref(), &mut |row| {
                 if !row.status.is_final() {
                     open.push(row.identity);
                 }
@@ -236,8 +232,8 @@ impl Jobs<'_> {
         job: &JobId,
         identity: &IdentityId,
     ) -> Result<Option<ironhub_domain::job::DeviceJob>, HubError> {
-        let group = group(&self.leader.state.directory(&identity.device));
-        records::device_job(self.leader.state.store(), group, job, identity).map_err(hub_error)
+        let partition = self.leader.state.partition_of(&identity.device);
+        records::device_job(self.leader.state.store(), partition, job, identity).map_err(hub_error)
     }
 
     /// Updates the result of a job for one identity. Returns whether the record changed.
@@ -318,7 +314,7 @@ fn with_progress(mut job: Job, queries: &Queries) -> Result<Job, HubError> {
 
 fn count(id: &JobId, queries: &Queries) -> Result<JobStatistics, HubError> {
     queries.contexts().iter().try_fold(JobStatistics::default(), |sum, context| {
-        Ok(sum.plus(context.read(|store, group| records::job_counts(store, group, id))?))
+        Ok(sum.plus(context.read(|store, partition| records::job_counts(store, partition, id))?))
     })
 }
 
@@ -328,10 +324,6 @@ fn target_of(condition: &str) -> Result<Source, HubError> {
         Target::Nothing => Source::Devices,
         Target::All(source) | Target::Where(source, _) => source,
     })
-}
-
-fn group(directory: &Directory) -> GroupId {
-    directory.context().partition().group()
 }
 
 fn unexpected_outcome(outcome: &Outcome) -> HubError {

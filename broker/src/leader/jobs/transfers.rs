@@ -84,12 +84,12 @@ impl Jobs<'_> {
         let identity = operation.identity();
         let context = self.leader.state.context(&identity.device);
         let store = context.store();
-        let group = context.partition().group();
-        let device = records::device(store, group, &identity.device).map_err(hub_error)?;
+        let partition = context.id();
+        let device = records::device(store, partition, &identity.device).map_err(hub_error)?;
         let module = identity
             .module
             .as_ref()
-            .map(|module| records::module(store, group, &identity.device, module))
+            .map(|module| records::module(store, partition, &identity.device, module))
             .transpose()
             .map_err(hub_error)?
             .flatten();
@@ -100,7 +100,7 @@ impl Jobs<'_> {
         let twin = match created {
             None => None,
             Some(created) => {
-                let twin = records::twin(store, group, &identity).map_err(hub_error)?;
+                let twin = records::twin(store, partition, &identity).map_err(hub_error)?;
                 Some(twin.unwrap_or_else(|| Twin::new(created)))
             }
         };

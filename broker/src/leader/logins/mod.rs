@@ -12,7 +12,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{
     CredentialMark, IdSpace, RegisteredIds, Resource, SasToken, authenticate_policy,
 };
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
 use tokio::time::Instant;
 
 use super::Leader;
@@ -86,15 +86,15 @@ impl Logins<'_> {
     /// Errors: `NoLeader`; for a login also `Unauthorized`, even if the identity does not exist, `DeviceDisabled` and `Busy`.
     pub(crate) async fn attach(
         self,
-        node: u64,
+        node: NodeId,
         term: u64,
         request: Attach,
         port: Arc<dyn SessionPort>,
     ) -> Result<Attached, HubError> {
         let context = self.leader.state.context(&request.identity().device);
-        let group = context.partition().group().0;
-        let admitted = self.leader.admit(group, Terms { leader: term, system: 0 }, true);
-        let (_, partition) = admitted.ok_or(HubError::NoLeader { partition: group })?;
+        let id = context.id();
+        let admitted = self.leader.admit(id, Terms { leader: term, system: 0 }, true);
+        let (_, partition) = admitted.ok_or(HubError::NoLeader { partition: id })?;
         let attached = match request {
             Attach::Open(request) => self.open_session(request, port).await,
             Attach::Resume(request) => {
@@ -113,8 +113,8 @@ impl Logins<'_> {
     }
 
     /// Notes that a node has attached all its sessions of a partition, on the link with this number.
-    pub(crate) fn note_resumed(self, node: u64, link: u64, group: u32, term: u64) {
-        if let Ok(directory) = self.leader.state.directory_at(group.wrapping_sub(1))
+    pub(crate) fn note_resumed(self, node: NodeId, link: u64, partition: PartitionId, term: u64) {
+        if let Ok(directory) = self.leader.state.directory_at(partition)
             && directory.context().partition().led_term() == Some(term)
         {
             directory.context().resumes().note_complete(node, link);

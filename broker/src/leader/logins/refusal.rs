@@ -94,7 +94,8 @@ impl Logins<'_> {
         let record = context.load_identity(device)?;
         let record = record.ok_or_else(|| HubError::DeviceNotFound(device.to_string()))?;
         let Some(module) = module else { return Ok(record.authentication) };
-        let record = context.read(|store, group| records::module(store, group, device, module))?;
+        let record =
+            context.read(|store, partition| records::module(store, partition, device, module))?;
         Ok(record.ok_or_else(|| HubError::ModuleNotFound(identity.to_string()))?.authentication)
     }
 

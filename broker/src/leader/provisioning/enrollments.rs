@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 
 use ironhub_api::requests::provisioning::{EnrollmentView, ProvisioningCounts};
 use ironhub_api::wire::{self, Value};
-use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
 use ironhub_domain::document::{DocumentKind, check_put};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::provisioning::{
     Enrollment, EnrollmentId, LinkedHub, Registration, RegistrationId,
 };
@@ -80,18 +80,18 @@ impl Provisioner<'_> {
 
     pub(in crate::leader) async fn list_enrollments(
         self,
-        partition: Option<u32>,
+        partition: PartitionId,
         after: Option<String>,
         max: usize,
     ) -> Result<Page<EnrollmentView>, HubError> {
-        let (group, kind) = match partition {
-            Some(number) => (GroupId(number + 1), DocumentKind::Enrollment),
-            None => (records::SYSTEM, DocumentKind::EnrollmentGroup),
+        let kind = match partition {
+            PartitionId::Device(_) => DocumentKind::Enrollment,
+            PartitionId::System => DocumentKind::EnrollmentGroup,
         };
         let leader = self.leader.clone();
         run_blocking(move || {
             let (enrollments, last) =
-                leader.provisioner().read_page(group, kind, after, max, |_| true)?;
+                leader.provisioner().read_page(partition, kind, after, max, |_| true)?;
             let views = enrollments
                 .into_iter()
                 .map(|enrollment| leader.provisioner().view_enrollment(enrollment));
@@ -110,7 +110,7 @@ impl Provisioner<'_> {
 
     pub(in crate::leader) async fn list_registrations(
         self,
-        partition: u32,
+        partition: PartitionId,
         group: Option<RegistrationId>,
         after: Option<String>,
         max: usize,
@@ -121,16 +121,14 @@ impl Provisioner<'_> {
             group.as_ref().is_none_or(|group| own.is_some_and(|own| group.matches(own)))
         };
         let kind = DocumentKind::Registration;
-        run_blocking(move || {
-            leader.provisioner().read_page(GroupId(partition + 1), kind, after, max, is_wanted)
-        })
-        .await?
+        run_blocking(move || leader.provisioner().read_page(partition, kind, after, max, is_wanted))
+            .await?
     }
 
     /// Reads the disk, so it must not run on a worker thread.
     fn read_page<T: Value>(
         self,
-        group: GroupId,
+        partition: PartitionId,
         kind: DocumentKind,
         after: Option<String>,
         max: usize,
@@ -141,7 +139,7 @@ impl Provisioner<'_> {
         let mut previous = None;
         let mut last = None;
         let store = self.leader.state.store();
-        records::visit_documents(store, group, kind, after.as_deref(), |document| {
+        records::visit_documents(store, partition, kind, after.as_deref(), |document| {
             if found.len() >= max || bytes >= PAGE_BYTES_MAX {
                 last = previous.take();
                 return ControlFlow::Break(());

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use ironhub_api::wire::{self, Value};
-use ironhub_cluster::GroupId;
 use ironhub_domain::HubError;
 use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Command;
 use ironhub_domain::provisioning::{Registration, RegistrationId};
 use ironhub_domain::registry::{IfMatch, PutMode};
@@ -31,9 +31,12 @@ impl Provisioner<'_> {
         kind: DocumentKind,
         id: &RegistrationId,
     ) -> Result<Option<Document>, HubError> {
-        let group =
-            if kind.is_partitioned() { self.leader.state.partition_of(id.key()) + 1 } else { 0 };
-        records::document_in(self.leader.state.store(), GroupId(group), kind, id.key().as_str())
+        let partition = if kind.is_partitioned() {
+            self.leader.state.partition_of(id.key())
+        } else {
+            PartitionId::System
+        };
+        records::document_in(self.leader.state.store(), partition, kind, id.key().as_str())
             .map_err(hub_error)
     }
 
@@ -93,9 +96,9 @@ impl Provisioner<'_> {
 
     /// The number of documents in all device partitions: those with a label, or all if it is empty. The replicas on this node may lag.
     pub(super) fn count_documents(self, kind: DocumentKind, label: &str) -> Result<u64, HubError> {
-        let groups = (1..=self.leader.facts().partitions).map(GroupId);
-        let counts = groups
-            .map(|group| records::count_documents(self.leader.state.store(), group, kind, label));
+        let counts = self.leader.device_partitions().map(|partition| {
+            records::count_documents(self.leader.state.store(), partition, kind, label)
+        });
         counts.sum::<Result<u64, _>>().map_err(hub_error)
     }
 

@@ -3,10 +3,9 @@
 use std::ops::ControlFlow;
 
 use ironhub_api::views::RowKey;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::{DeviceJob, JobId};
 use ironhub_domain::query::{IndexKey, Plan, Source};
 use serde_json::Value;
@@ -103,16 +102,16 @@ impl AccessPath {
     pub(super) fn chunk(
         &self,
         store: &dyn StateStore,
-        group: GroupId,
+        partition: PartitionId,
         source: Source,
         after: Option<&RowKey>,
         max: usize,
     ) -> Result<Chunk, StorageError> {
-        let reader = Reader { store, group, source, max };
+        let reader = Reader { store, partition, source, max };
         let identity = after.map(|key| &key.identity);
         match (self, source) {
             (Self::Jobs(jobs), _) => reader.jobs(Some(jobs), after),
-            (Self::JobsOf(ids), _) => job_rows::of_devices(store, group, ids, after, max),
+            (Self::JobsOf(ids), _) => job_rows::of_devices(store, partition, ids, after, max),
             (_, Source::Jobs) => reader.jobs(None, after),
             (Self::Devices(ids), _) => reader.devices(ids, identity),
             (Self::Index(name, forms), _) => reader.read_index(name, forms, identity),
@@ -124,7 +123,7 @@ impl AccessPath {
 
 struct Reader<'a> {
     store: &'a dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     source: Source,
     max: usize,
 }
@@ -132,14 +131,14 @@ struct Reader<'a> {
 impl Reader<'_> {
     fn all_devices(&self, after: Option<&IdentityId>) -> Result<Chunk, StorageError> {
         let after = after.map(|identity| &identity.device);
-        let devices = records::list_devices(self.store, self.group, after, self.max)?;
+        let devices = records::list_devices(self.store, self.partition, after, self.max)?;
         let is_end = devices.len() < self.max;
         Ok(chunk(devices.into_iter().map(DeviceRow::device), is_end))
     }
 
     fn all_modules(&self, after: Option<&IdentityId>) -> Result<Chunk, StorageError> {
         let mut modules = Vec::new();
-        records::visit_modules(self.store, self.group, after, &mut |module| {
+        records::visit_modules(self.store, self.partition, after, &mut |module| {
             modules.push(module);
             if modules.len() < self.max {
                 ControlFlow::Continue(())
@@ -157,7 +156,7 @@ impl Reader<'_> {
         let mut found = Vec::with_capacity(modules.len());
         for module in modules {
             if device.as_ref().is_none_or(|device| device.id != module.device) {
-                device = records::device(self.store, self.group, &module.device)?;
+                device = records::device(self.store, self.partition, &module.device)?;
             }
             // A module without a device is about to be deleted.
             found.extend(device.clone().map(|device| DeviceRow::module(device, module)));
@@ -178,13 +177,15 @@ impl Reader<'_> {
             && let Some(id) = rest.next()
         {
             if is_module {
-                let mut modules = records::modules(self.store, self.group, id)?;
+                let mut modules = records::modules(self.store, self.partition, id)?;
                 if let Some(after) = after.filter(|after| after.device == *id) {
                     modules.retain(|module| Some(&module.id) > after.module.as_ref());
                 }
                 found.extend(self.with_devices(modules)?);
             } else {
-                found.extend(records::device(self.store, self.group, id)?.map(DeviceRow::device));
+                found.extend(
+                    records::device(self.store, self.partition, id)?.map(DeviceRow::device),
+                );
             }
         }
         Ok(chunk(found, rest.peek().is_none()))
@@ -199,7 +200,13 @@ impl Reader<'_> {
         let mut entries = Vec::new();
         for form in forms {
             let place = (name, form.as_slice());
-            entries.extend(records::list_indexed(self.store, self.group, place, after, self.max)?);
+            entries.extend(records::list_indexed(
+                self.store,
+                self.partition,
+                place,
+                after,
+                self.max,
+            )?);
         }
         entries.sort_unstable();
         entries.dedup();
@@ -208,13 +215,13 @@ impl Reader<'_> {
         let read_to = entries.last().filter(|_| !is_end).cloned().map(RowKey::from);
         let mut found = Vec::new();
         for identity in &entries {
-            found.extend(DeviceRow::read(self.store, self.group, identity, self.source)?);
+            found.extend(DeviceRow::read(self.store, self.partition, identity, self.source)?);
         }
         Ok(Chunk { read_to, ..chunk(found, true) })
     }
 
     fn jobs(&self, jobs: Option<&[JobId]>, after: Option<&RowKey>) -> Result<Chunk, StorageError> {
-        let rows = job_rows::read(self.store, self.group, jobs, after, self.max)?;
+        let rows = job_rows::read(self.store, self.partition, jobs, after, self.max)?;
         let is_end = rows.len() < self.max;
         let candidates: Vec<_> =
             rows.into_iter().map(|row| Candidate::Job(Box::new(row))).collect();

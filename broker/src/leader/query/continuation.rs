@@ -85,7 +85,7 @@ fn hash(query: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use ironhub_api::views::RowKey;
-    use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+    use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
     use ironhub_domain::job::JobId;
 
     use super::*;
@@ -102,7 +102,8 @@ mod tests {
             module: module.map(|module| ModuleId::new(module).unwrap()),
         };
         let job = job.map(|job| JobId::new(job).unwrap());
-        let at = Cursor { partition: 3, after: Some(RowKey { job, identity }) };
+        let at =
+            Cursor { partition: PartitionId::Device(3), after: Some(RowKey { job, identity }) };
         Continuation { at, rows_left: Some(7) }
     }
 

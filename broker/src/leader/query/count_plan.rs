@@ -82,8 +82,8 @@ impl CountPlan {
         selection: &Selection,
     ) -> Result<Option<Vec<ValueCount>>, StorageError> {
         let store = context.store();
-        let group = context.partition().group();
-        let counts = records::counts(store, group)?;
+        let partition = context.id();
+        let counts = records::counts(store, partition)?;
         let names: Option<Vec<&str>> = self.path.iter().map(name).collect();
         let values = match names.as_deref() {
             Some([]) => vec![(None, counts.devices)],
@@ -94,7 +94,7 @@ impl CountPlan {
             Some(["tags", below @ ..]) => {
                 let path = below.join(".");
                 let is_one = below.iter().all(|name| !name.contains('.'));
-                if !is_one || !records::indexed_tags(store, group)?.contains(&path) {
+                if !is_one || !records::indexed_tags(store, partition)?.contains(&path) {
                     return Ok(None);
                 }
                 let below: Vec<String> = below.iter().map(|name| (*name).to_owned()).collect();
@@ -134,7 +134,7 @@ fn count_index_values(
     plan: &Plan,
 ) -> Result<Option<Vec<(Value, u64)>>, StorageError> {
     let store = context.store();
-    let group = context.partition().group();
+    let partition = context.id();
     let mut found = Vec::new();
     let mut is_exact = true;
     let mut add_value = |form: &[u8], rows| match index::value_of(form) {
@@ -156,11 +156,11 @@ fn count_index_values(
             forms.sort_unstable();
             forms.dedup();
             for form in forms {
-                records::count_indexed(store, group, name, Some(&form), &mut add_value)?;
+                records::count_indexed(store, partition, name, Some(&form), &mut add_value)?;
             }
         }
         Plan::Index(..) | Plan::Devices(_) | Plan::Jobs(_) | Plan::Scan => {
-            records::count_indexed(store, group, name, None, &mut add_value)?;
+            records::count_indexed(store, partition, name, None, &mut add_value)?;
         }
     }
     Ok(is_exact.then_some(found))

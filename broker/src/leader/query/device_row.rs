@@ -1,9 +1,8 @@
 //! A device or module as a row of a query result, with the records that were read for it.
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::query::{Source, TwinRow};
 use ironhub_domain::twin::Twin;
 
@@ -59,7 +58,7 @@ impl DeviceRow {
     /// Reads an identity. Returns `None` if it does not exist or does not belong to the source.
     pub(super) fn read(
         store: &dyn StateStore,
-        group: GroupId,
+        partition: PartitionId,
         identity: &IdentityId,
         source: Source,
     ) -> Result<Option<Self>, StorageError> {
@@ -71,11 +70,11 @@ impl DeviceRow {
         if !is_one {
             return Ok(None);
         }
-        let Some(device) = records::device(store, group, &identity.device)? else {
+        let Some(device) = records::device(store, partition, &identity.device)? else {
             return Ok(None);
         };
         let Some(module) = &identity.module else { return Ok(Some(Self::device(device))) };
-        let module = records::module(store, group, &identity.device, module)?;
+        let module = records::module(store, partition, &identity.device, module)?;
         Ok(module.map(|module| Self::module(device, module)))
     }
 
@@ -93,16 +92,16 @@ impl DeviceRow {
         wanted: Parts,
     ) -> Result<(), StorageError> {
         let store = context.store();
-        let group = context.partition().group();
+        let partition = context.id();
         let identity = self.identity();
         if wanted.twin && !self.loaded.twin {
-            self.give_twin(records::twin(store, group, &identity)?);
+            self.give_twin(records::twin(store, partition, &identity)?);
         }
         if wanted.presence && !self.loaded.presence {
-            self.give_presence(records::presence(store, group, &identity)?, context);
+            self.give_presence(records::presence(store, partition, &identity)?, context);
         }
         if wanted.c2d && !self.loaded.c2d {
-            let queue = records::c2d_queue(store, group, &identity)?;
+            let queue = records::c2d_queue(store, partition, &identity)?;
             self.c2d = u32::try_from(queue.entries.len()).unwrap_or(u32::MAX);
             self.loaded.c2d = true;
         }

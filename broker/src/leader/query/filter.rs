@@ -103,10 +103,10 @@ impl<'a> Filter<'a> {
 
     fn with_presences(&self, rows: Vec<Boxed>) -> Result<Vec<Boxed>, HubError> {
         let store = self.context.store();
-        let group = self.context.partition().group();
+        let partition = self.context.id();
         let mut read = Vec::with_capacity(rows.len());
         let rows = rows.into_iter().map(|row| (row.identity(), row)).collect();
-        records::visit_with_presences(store, group, rows, &mut |mut row, presence| {
+        records::visit_with_presences(store, partition, rows, &mut |mut row, presence| {
             row.give_presence(presence, self.context);
             read.push(row);
             ControlFlow::Continue(())
@@ -117,10 +117,10 @@ impl<'a> Filter<'a> {
 
     fn apply_with_twins(&mut self, rows: Vec<Boxed>) -> Result<SinkStatus, HubError> {
         let store = self.context.store();
-        let group = self.context.partition().group();
+        let partition = self.context.id();
         let rows = rows.into_iter().map(|row| (row.identity(), row)).collect();
         let mut outcome = Ok(SinkStatus::Ready);
-        records::visit_with_twins(store, group, rows, &mut |mut row, twin| {
+        records::visit_with_twins(store, partition, rows, &mut |mut row, twin| {
             row.give_twin(twin);
             outcome = self.apply(Candidate::Twin(row));
             match outcome {

@@ -4,9 +4,8 @@
 use std::ops::ControlFlow;
 
 use ironhub_api::views::RowKey;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::job::{DeviceJob, JobId};
 
 use super::access_path::{Candidate, Chunk};
@@ -16,7 +15,7 @@ use crate::partition::records;
 /// sorted, returns only rows of these jobs.
 pub(super) fn read(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     jobs: Option<&[JobId]>,
     after: Option<&RowKey>,
     max: usize,
@@ -31,13 +30,13 @@ pub(super) fn read(
         if rows.len() < max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     };
     let Some(jobs) = jobs else {
-        records::visit_all_device_jobs(store, group, after, &mut take)?;
+        records::visit_all_device_jobs(store, partition, after, &mut take)?;
         return Ok(rows);
     };
     let mut is_full = false;
     for job in jobs.iter().filter(|job| after.is_none_or(|(last, _)| *job >= last)) {
         let behind = after.filter(|(last, _)| *last == job).map(|(_, identity)| identity);
-        records::visit_device_jobs(store, group, job, behind, &mut |row| {
+        records::visit_device_jobs(store, partition, job, behind, &mut |row| {
             let flow = take(row);
             is_full = flow.is_break();
             flow
@@ -53,7 +52,7 @@ pub(super) fn read(
 /// sorted.
 pub(super) fn of_devices(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     devices: &[DeviceId],
     after: Option<&RowKey>,
     max: usize,
@@ -64,7 +63,7 @@ pub(super) fn of_devices(
     }
     // The job of the last lookup, and the jobs after it.
     let last_job = after.and_then(|key| key.job.clone());
-    let jobs = records::jobs_after(store, group, last_job.as_ref(), max)?;
+    let jobs = records::jobs_after(store, partition, last_job.as_ref(), max)?;
     let mut left = max.max(1);
     for job in last_job.into_iter().chain(jobs) {
         for device in devices {
@@ -75,7 +74,7 @@ pub(super) fn of_devices(
             }
             let behind = after.filter(|after| after.device == *device);
             let mut last = None;
-            records::visit_jobs_of_device(store, group, &job, device, behind, &mut |row| {
+            records::visit_jobs_of_device(store, partition, &job, device, behind, &mut |row| {
                 last = Some(row.identity.clone());
                 chunk.candidates.push(Candidate::Job(Box::new(row)));
                 ControlFlow::Continue(())

@@ -224,8 +224,7 @@ impl Queries {
         let selection = Selection::Target(target.clone());
         let context = &self.contexts[scan::partition(&self.contexts, &identity.device)];
         let store = context.store();
-        let group = context.partition().group();
-        let found = device_row::DeviceRow::read(store, group, identity, selection.source());
+        let found = device_row::DeviceRow::read(store, context.id(), identity, selection.source());
         let Some(mut found) = found.map_err(hub_error)? else { return Ok(false) };
         found.load(context, selection.parts()).map_err(hub_error)?;
         Ok(selection.is_met(&found.row()))
@@ -235,7 +234,7 @@ impl Queries {
     pub fn counts(&self) -> Result<RegistryCounts, HubError> {
         let mut sum = RegistryCounts::default();
         for context in &*self.contexts {
-            let part = records::counts(context.store(), context.partition().group());
+            let part = records::counts(context.store(), context.id());
             let part = part.map_err(hub_error)?;
             sum.devices += part.devices;
             sum.disabled += part.disabled;

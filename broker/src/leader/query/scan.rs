@@ -62,7 +62,7 @@ pub(super) enum Progress {
 
 /// The index of the partition to which a device belongs.
 pub(super) fn partition(contexts: &[Arc<PartitionContext>], device: &DeviceId) -> usize {
-    partition_of(device.as_str().as_bytes(), contexts.len() as u32) as usize
+    partition_of(device.as_str().as_bytes(), contexts.len() as u32).device_index()
 }
 
 /// A running scan.
@@ -91,7 +91,7 @@ impl Scan {
     pub(super) fn step(&mut self, sink: &mut dyn RowSink) -> Result<Progress, HubError> {
         let mut rows_left = STEP_ROWS;
         while rows_left > 0 {
-            let Some(context) = self.contexts.get(self.at.partition as usize).cloned() else {
+            let Some(context) = self.contexts.get(self.at.partition.device_index()).cloned() else {
                 return Ok(Progress::Ended);
             };
             let access_path = match self.access_path.take() {
@@ -99,7 +99,7 @@ impl Scan {
                 None => self.choose_access_path(&context)?,
             };
             let store = context.store();
-            let group = context.partition().group();
+            let partition = context.id();
             let source = self.selection.source();
             let after = self.at.after.as_ref();
             // Without a condition, read only the rows that the sink accepts, and one more that shows whether there are
@@ -110,7 +110,8 @@ impl Scan {
                 STEP_ROWS
             };
             let started = Instant::now();
-            let chunk = access_path.chunk(store, group, source, after, max).map_err(hub_error)?;
+            let chunk =
+                access_path.chunk(store, partition, source, after, max).map_err(hub_error)?;
             if self.selection.parts().presence || sink.parts().presence {
                 let identities = chunk.candidates.iter().map(|row| row.key().identity);
                 context.recent_activity().load(identities)?;
@@ -137,25 +138,24 @@ impl Scan {
             match chunk.read_to {
                 Some(key) => self.at.after = Some(key),
                 None => {
-                    self.at = Cursor { partition: self.at.partition + 1, after: None };
+                    self.at = Cursor { partition: self.at.partition.next(), after: None };
                     self.access_path = None;
                 }
             }
         }
-        let is_end = self.at.partition as usize >= self.contexts.len();
+        let is_end = self.at.partition.device_index() >= self.contexts.len();
         Ok(if is_end { Progress::Ended } else { Progress::More })
     }
 
     fn choose_access_path(&self, context: &PartitionContext) -> Result<AccessPath, HubError> {
-        let group = context.partition().group();
-        let paths = match records::indexed_tags(context.store(), group) {
+        let paths = match records::indexed_tags(context.store(), context.id()) {
             // A query for devices of other partitions does not read this one.
             Err(StorageError::NoLeader(_)) => Vec::new(),
             paths => paths.map_err(hub_error)?,
         };
         let indexed: Vec<Vec<String>> =
             paths.iter().map(|path| path.split('.').map(str::to_owned).collect()).collect();
-        let here = self.at.partition as usize;
+        let here = self.at.partition.device_index();
         Ok(AccessPath::new(self.selection.plan(&indexed), self.selection.source(), |device| {
             partition(&self.contexts, device) == here
         }))

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use ironhub_api::views::{RegistryEntries, RegistryEntry};
 use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::twin::Twin;
 
 use super::IdentityRegistry;
@@ -23,7 +23,7 @@ impl IdentityRegistry<'_> {
     /// Returns some devices of a partition, each followed by its modules. Concurrent changes may or may not be visible.
     pub(crate) async fn read_entries(
         self,
-        partition: u32,
+        partition: PartitionId,
         after: Option<DeviceId>,
     ) -> Result<RegistryEntries, HubError> {
         let directory = self.leader.state.directory_at(partition)?;
@@ -34,8 +34,8 @@ impl IdentityRegistry<'_> {
 fn read(directory: &Directory, after: Option<&DeviceId>) -> Result<RegistryEntries, HubError> {
     let context = directory.context();
     let store = context.store();
-    let group = context.partition().group();
-    let page = records::list_devices(store, group, after, DEVICES_MAX).map_err(hub_error)?;
+    let partition = context.id();
+    let page = records::list_devices(store, partition, after, DEVICES_MAX).map_err(hub_error)?;
     let mut modules = modules_of(directory, &page)?.into_iter().peekable();
     let mut last = page.last().map(|last| last.id.clone());
     let mut rows = Vec::with_capacity(page.len());
@@ -54,7 +54,7 @@ fn read(directory: &Directory, after: Option<&DeviceId>) -> Result<RegistryEntri
     let mut entries = Vec::with_capacity(rows.len());
     let mut bytes = 0;
     let mut current = None;
-    records::visit_with_twins(store, group, rows, &mut |entry, twin| {
+    records::visit_with_twins(store, partition, rows, &mut |entry, twin| {
         if let RegistryEntry::Device { identity, .. } = &entry {
             if bytes >= BYTES_MAX {
                 last = current.take();
@@ -84,8 +84,8 @@ fn modules_of(
     let from = IdentityId::device(first.id.clone());
     let mut modules = Vec::new();
     let store = context.store();
-    let group = context.partition().group();
-    records::visit_modules(store, group, Some(&from), &mut |module| {
+    let partition = context.id();
+    records::visit_modules(store, partition, Some(&from), &mut |module| {
         if module.device > last.id {
             return ControlFlow::Break(());
         }

@@ -9,7 +9,7 @@ use ironhub_api::requests::steps::{GetRecentActivity, StoreDevice};
 use ironhub_api::views::{DeviceView, ModuleView};
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::limits::DEVICE_LIST_MAX;
 use ironhub_domain::registry::{
     DeviceRequest, IfMatch, ModuleRequest, PutDevice, PutMode, PutModule,
@@ -109,7 +109,7 @@ impl IdentityRegistry<'_> {
 
     pub(super) fn recent_activity(
         self,
-        partition: u32,
+        partition: PartitionId,
         identities: Vec<IdentityId>,
     ) -> Result<Vec<(IdentityId, UnixMs)>, HubError> {
         let directory = self.leader.state.directory_at(partition)?;
@@ -121,7 +121,7 @@ impl IdentityRegistry<'_> {
     }
 
     /// Lets a query, which runs on the blocking pool, ask the leader of a partition.
-    pub(super) fn fetch_activity(self, partition: u32) -> FetchActivity {
+    pub(super) fn fetch_activity(self, partition: PartitionId) -> FetchActivity {
         let leader = self.leader.clone();
         let runtime = tokio::runtime::Handle::current();
         Box::new(move |identities| {
@@ -192,8 +192,9 @@ fn list(
         // The lowest id behind which a partition has not been read.
         let mut end: Option<DeviceId> = None;
         for context in queries.contexts() {
-            let page = context
-                .read(|store, group| records::list_devices(store, group, after.as_ref(), share))?;
+            let page = context.read(|store, partition| {
+                records::list_devices(store, partition, after.as_ref(), share)
+            })?;
             let last = page.get(share - 1).map(|device| device.id.clone());
             end = end.into_iter().chain(last).min();
             found.extend(page.into_iter().map(|identity| (context, identity)));

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::HubError;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -30,7 +31,7 @@ pub(crate) struct SystemScope {
     pub(super) term: u64,
     pub(super) started: Instant,
     /// When each node last asked for a lease on the facts.
-    pub(super) leases: parking_lot::Mutex<BTreeMap<u64, Instant>>,
+    pub(super) leases: parking_lot::Mutex<BTreeMap<NodeId, Instant>>,
     pub(super) notices: NoticeQueues,
     pub(super) counts: Counts,
     /// Locked while a job event is stored, so that no event is stored twice.
@@ -65,7 +66,7 @@ impl Leader {
     }
 
     pub(super) fn system(&self) -> Result<&SystemScope, HubError> {
-        self.system.as_deref().ok_or(HubError::NoLeader { partition: 0 })
+        self.system.as_deref().ok_or(HubError::NoLeader { partition: PartitionId::System })
     }
 
     /// Whether this is the leader of the system partition, and its term has not ended.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ironhub_api::views::NoticeBatch;
 use ironhub_domain::c2d::LockToken;
 use ironhub_domain::hub_settings::NoticeSettings;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::limits::FEEDBACK_BATCH_MAX;
 use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::time::UnixMs;
@@ -18,7 +19,7 @@ const LOCKED_MAX: usize = 10_000;
 /// A notice in the queue.
 #[derive(Clone, Debug)]
 pub(in crate::leader) struct Item {
-    pub(in crate::leader) partition: usize,
+    pub(in crate::leader) partition: PartitionId,
     pub(in crate::leader) sequence: u64,
     pub(in crate::leader) deliveries: u32,
     pub(in crate::leader) notice: Notice,
@@ -36,7 +37,7 @@ pub(in crate::leader) struct Queue {
     pub(in crate::leader) settings: NoticeSettings,
     pub(in crate::leader) ready: VecDeque<Item>,
     /// For each partition, the sequence number of the first notice that was not read yet.
-    pub(in crate::leader) cursors: Vec<u64>,
+    pub(in crate::leader) cursors: Vec<(PartitionId, u64)>,
     pub(in crate::leader) held: HashMap<LockToken, LockedBatch>,
     /// Time of the last batch.
     pub(in crate::leader) flushed: UnixMs,
@@ -46,13 +47,13 @@ impl Queue {
     pub(in crate::leader) fn new(
         kind: NoticeKind,
         settings: NoticeSettings,
-        partitions: usize,
+        partitions: u32,
     ) -> Self {
         Self {
             kind,
             settings,
             ready: VecDeque::new(),
-            cursors: vec![0; partitions],
+            cursors: PartitionId::devices(partitions).map(|partition| (partition, 0)).collect(),
             held: HashMap::new(),
             flushed: UnixMs::default(),
         }
@@ -167,7 +168,7 @@ mod tests {
             status: FeedbackStatus::Success,
             at: UnixMs(at),
         };
-        Item { partition: 0, sequence, deliveries: 0, notice }
+        Item { partition: PartitionId::Device(0), sequence, deliveries: 0, notice }
     }
 
     fn queue(kind: NoticeKind, items: u64) -> Queue {

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use ironhub_api::requests::steps::DropNotices;
 use ironhub_api::views::NoticeBatch;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::limits::FEEDBACK_BATCH_MAX;
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::time::UnixMs;
@@ -39,7 +39,7 @@ pub struct NoticeQueues {
 
 impl NoticeQueues {
     pub(in crate::leader) fn new(state: &HubState) -> Self {
-        let partitions = state.facts().partitions as usize;
+        let partitions = state.facts().partitions;
         let settings = &state.facts().settings;
         let current = settings.load();
         Self {
@@ -119,26 +119,23 @@ impl NoticeQueues {
     }
 
     fn read_ahead(&self, queue: &mut Queue) {
-        for partition in 0..queue.cursors.len() {
-            let group = GroupId(partition as u32 + 1);
-            let from = queue.cursors[partition];
-            match records::notices(&*self.store, group, queue.kind, from, READ_AHEAD_MAX) {
+        for &mut (partition, ref mut next) in &mut queue.cursors {
+            match records::notices(&*self.store, partition, queue.kind, *next, READ_AHEAD_MAX) {
                 Ok(found) => {
                     for (sequence, notice) in found {
-                        queue.cursors[partition] = sequence + 1;
+                        *next = sequence + 1;
                         queue.ready.push_back(Item { partition, sequence, deliveries: 0, notice });
                     }
                 }
                 // The replica is being replaced. A later call reads it.
                 Err(StorageError::NoLeader(_)) => {}
-                Err(error) => tracing::error!(group = group.0, %error, "failed to read notices"),
+                Err(error) => tracing::error!(%partition, %error, "failed to read notices"),
             }
         }
     }
 
     fn is_there(&self, kind: NoticeKind, item: &Item) -> bool {
-        let group = GroupId(item.partition as u32 + 1);
-        match records::notices(&*self.store, group, kind, item.sequence, 1) {
+        match records::notices(&*self.store, item.partition, kind, item.sequence, 1) {
             Ok(found) => found.first().is_some_and(|(number, _)| *number == item.sequence),
             Err(_) => true,
         }
@@ -146,9 +143,9 @@ impl NoticeQueues {
 }
 
 async fn remove(leader: &Leader, kind: NoticeKind, items: &[Item]) -> Result<(), HubError> {
-    let mut by_partition: HashMap<u32, Vec<u64>> = HashMap::new();
+    let mut by_partition: HashMap<PartitionId, Vec<u64>> = HashMap::new();
     for item in items {
-        by_partition.entry(item.partition as u32).or_default().push(item.sequence);
+        by_partition.entry(item.partition).or_default().push(item.sequence);
     }
     let requests = by_partition.into_iter();
     let drops = requests

@@ -165,7 +165,7 @@ impl SystemRecords<'_> {
             return Ok(());
         }
         for stream in std::mem::take(&mut stored.retired) {
-            for partition in 0..self.leader.partitions() {
+            for partition in self.leader.device_partitions() {
                 match self.leader.call(DeleteEventLog { partition, stream: Stream(stream) }).await {
                     Err(HubError::NoLeader { .. }) => return Ok(()),
                     other => other?,

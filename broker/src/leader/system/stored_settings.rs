@@ -146,7 +146,7 @@ pub(in crate::leader) async fn follow_tags(context: &PartitionContext) {
 async fn index_tags(context: &PartitionContext, paths: &[String]) -> Result<(), HubError> {
     let partition = context.partition();
     if context.read(records::indexed_tags)? != paths {
-        tracing::info!(partition = partition.group().0, ?paths, "indexing tags");
+        tracing::info!(partition = %partition.id(), ?paths, "indexing tags");
         partition.change(&Command::SetIndexedTags(paths.to_vec())).await?;
     }
     Ok(())

@@ -13,9 +13,9 @@ use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use ironhub_api::replies::keys::KeyStatus;
 use ironhub_api::replies::status::{Monitoring, StatusHistory};
 use ironhub_cluster::partition::GroupStatus;
-use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Span;
 
 use super::{diagnostics, monitor, status};
@@ -48,15 +48,15 @@ impl ClusterControl for Control {
         self.0.current_status()
     }
 
-    async fn drain(&self, node: u64, draining: bool, stops: bool) -> Result<(), HubError> {
-        drain(&self.0, NodeId(node), draining, stops).await
+    async fn drain(&self, node: NodeId, draining: bool, stops: bool) -> Result<(), HubError> {
+        drain(&self.0, node, draining, stops).await
     }
 
-    async fn transfer(&self, partition: u32, to: u64) -> Result<(), HubError> {
-        transfer(&self.0, partition, NodeId(to)).await
+    async fn transfer(&self, partition: PartitionId, to: NodeId) -> Result<(), HubError> {
+        transfer(&self.0, partition, to).await
     }
 
-    async fn verify(&self, partition: u32) -> Result<ReplicaComparison, HubError> {
+    async fn verify(&self, partition: PartitionId) -> Result<ReplicaComparison, HubError> {
         verify(&self.0, partition).await
     }
 
@@ -92,7 +92,7 @@ impl ClusterControl for Control {
         self.0.keys().change(key, step, &self.0.outdated_nodes().await?).await
     }
 
-    async fn lock_out(&self, keep: &[u64]) -> Result<Vec<u64>, HubError> {
+    async fn lock_out(&self, keep: &[NodeId]) -> Result<Vec<NodeId>, HubError> {
         lock_out::run(&self.0, keep).await
     }
 
@@ -130,15 +130,15 @@ async fn drain(
     stops: bool,
 ) -> Result<(), HubError> {
     if draining && node == cluster.node() && !cluster.replicas().has_successor() {
-        return refuse(format!("node {} is the only one that can lead", node.0));
+        return refuse(format!("node {node} is the only one that can lead"));
     }
     let does_answer = cluster.report_of(node).await.is_some();
     cluster
         .members()
         .change(|membership| match membership.drain(node, draining, stops) {
             Some(changed) if does_answer => Ok(changed),
-            Some(_) => refuse(format!("node {} does not answer", node.0)),
-            None => refuse(format!("the hub has no node {}", node.0)),
+            Some(_) => refuse(format!("node {node} does not answer")),
+            None => refuse(format!("the hub has no node {node}")),
         })
         .await?;
     if node == cluster.node() {
@@ -155,14 +155,18 @@ async fn drain(
     Ok(())
 }
 
-fn check_partition(cluster: &Cluster, partition: u32) -> Result<(), HubError> {
-    if partition > cluster.replicas().device_partitions() {
+fn check_partition(cluster: &Cluster, partition: PartitionId) -> Result<(), HubError> {
+    if !partition.exists(cluster.replicas().device_partitions()) {
         return refuse(format!("the hub has no partition {partition}"));
     }
     Ok(())
 }
 
-async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<(), HubError> {
+async fn transfer(
+    cluster: &Arc<Cluster>,
+    partition: PartitionId,
+    to: NodeId,
+) -> Result<(), HubError> {
     check_partition(cluster, partition)?;
     let started = Instant::now();
     let from = loop {
@@ -173,17 +177,17 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
             prepared => break prepared?,
         }
     };
-    if partition > 0 {
+    if partition != PartitionId::System {
         let pin = cluster.members().change(|hub: &mut Membership| {
-            hub.pin(partition, to.0, clock::now());
+            hub.pin(partition, to, clock::now());
             Ok::<_, HubError>(true)
         });
         pin.await?;
     }
-    let call = TransferLeader { group: partition, to: to.0 };
+    let call = TransferLeader { partition, to };
     let cluster = cluster.clone();
     tokio::spawn(async move {
-        if call.group == 0 {
+        if partition == PartitionId::System {
             tokio::time::sleep(RESPONSE_TIME).await;
         }
         if from != to
@@ -198,29 +202,28 @@ async fn transfer(cluster: &Arc<Cluster>, partition: u32, to: NodeId) -> Result<
 /// Returns the leader of the partition.
 async fn prepare_transfer(
     cluster: &Cluster,
-    partition: u32,
+    partition: PartitionId,
     to: NodeId,
 ) -> Result<NodeId, HubError> {
     let (membership, _) =
         cluster.members().load().map_err(internal_error)?.ok_or(HubError::Busy)?;
     let reports = cluster.reports(&membership).await;
-    let status = cluster.replicas().partition(GroupId(partition))?.status();
+    let status = cluster.replicas().partition(partition)?.status();
     check_successor(&membership, &reports, partition, &status, to)?;
     let lead = status::find_lead(&reports, partition, &status);
-    Ok(NodeId(lead.ok_or(HubError::NoLeader { partition })?.0))
+    Ok(lead.ok_or(HubError::NoLeader { partition })?.0)
 }
 
 /// Refuses a node that cannot take over a partition at once.
 fn check_successor(
     membership: &Membership,
-    reports: &BTreeMap<u64, Report>,
-    partition: u32,
+    reports: &BTreeMap<NodeId, Report>,
+    partition: PartitionId,
     status: &GroupStatus,
-    to: NodeId,
+    node: NodeId,
 ) -> Result<(), HubError> {
-    let node = to.0;
     // The voters are unknown if the replica on this node is missing or damaged.
-    if !status.members.voters.is_empty() && status.members.voter_on(to).is_none() {
+    if !status.members.voters.is_empty() && status.members.voter_on(node).is_none() {
         return refuse(format!("node {node} has no voting replica of partition {partition}"));
     }
     let is_draining = membership.nodes.get(&node).is_some_and(|node| node.draining);
@@ -242,7 +245,7 @@ fn check_successor(
     Ok(())
 }
 
-async fn verify(cluster: &Cluster, partition: u32) -> Result<ReplicaComparison, HubError> {
+async fn verify(cluster: &Cluster, partition: PartitionId) -> Result<ReplicaComparison, HubError> {
     check_partition(cluster, partition)?;
     let (index, outcome) = comparison::compare(cluster, partition, Pace::Fast).await;
     let (digests, reason) = match outcome {
@@ -251,7 +254,7 @@ async fn verify(cluster: &Cluster, partition: u32) -> Result<ReplicaComparison, 
         Err(reason) => (BTreeMap::new(), Some(reason)),
     };
     Ok(ReplicaComparison {
-        id: partition,
+        name: partition,
         index,
         equal: reason.is_none(),
         digests,

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use ironhub_api::replies::Json;
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogEntry, LogLevels, NodeLogLevel};
-use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, NodeId};
 
 use crate::device_log;
 use crate::frontends::http::LogLevelChange;
@@ -65,10 +64,7 @@ pub(crate) fn read_own_log(node: NodeId, call: &ReadDeviceLog) -> Vec<LogEntry> 
         _ if call.unidentified => Selection::Unidentified,
         _ => Selection::Problems,
     };
-    device_log::read(&selection, call.max)
-        .iter()
-        .map(|entry| LogEntry::new(node.0, entry))
-        .collect()
+    device_log::read(&selection, call.max).iter().map(|entry| LogEntry::new(node, entry)).collect()
 }
 
 pub(crate) fn change_own_level(
@@ -82,5 +78,5 @@ pub(crate) fn change_own_level(
         let duration = (call.seconds > 0).then(|| Duration::from_secs(call.seconds));
         level.set(&call.filter, duration)?;
     }
-    Ok(level.describe(node.0))
+    Ok(level.describe(node))
 }

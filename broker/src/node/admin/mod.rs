@@ -36,7 +36,7 @@ impl Admin {
         let mut partitions = cluster.replicas().statuses();
         let known = cluster.status();
         // Nobody can wait for a partition that has lost its majority.
-        partitions.retain(|(group, _)| !known.is_lost(*group));
+        partitions.retain(|(partition, _)| !known.is_lost(*partition));
         // Once is enough: a single replica that lags or moves must not take the node out of service.
         if !self.has_caught_up.load(Ordering::Relaxed)
             && partitions.iter().all(|(_, status)| status::has_caught_up(status))

@@ -9,6 +9,7 @@ use ironhub_api::replies::Json;
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
 use ironhub_api::replies::status::{HubChange, Monitoring, NodeEvent, StatusHistory};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::monitor::{
     FIGURES, Figures, History, Monitor, Problem, Resources, STEP_MS, Samples, Span,
 };
@@ -39,7 +40,7 @@ struct Observations {
     monitor: Monitor,
     history: History,
     /// The last state of each node.
-    states: BTreeMap<u64, NodeState>,
+    states: BTreeMap<NodeId, NodeState>,
     /// The changes of these states, the newest first.
     events: VecDeque<NodeEvent>,
 }
@@ -54,7 +55,7 @@ pub(crate) struct MonitorReport {
     events: Vec<NodeEvent>,
 }
 
-type MonitorReports = BTreeMap<u64, Json<MonitorReport>>;
+type MonitorReports = BTreeMap<NodeId, Json<MonitorReport>>;
 
 impl NodeMonitor {
     pub(crate) fn new(metrics: PrometheusHandle) -> Self {

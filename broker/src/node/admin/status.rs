@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ironhub_api::replies::cluster::{
     ClusterStatus, NodeState, NodeStatus, PartitionStatus, Readiness,
 };
+use ironhub_cluster::ReplicaId;
 use ironhub_cluster::partition::{GroupStatus, Membership as Replicas};
-use ironhub_cluster::{NodeId, ReplicaId};
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::node::members::membership::{Membership, NODES_MAX, NodeEntry};
 use crate::node::peers::calls::{LeadReport, Report};
@@ -16,8 +17,8 @@ use crate::node::peers::calls::{LeadReport, Report};
 pub(crate) fn cluster(
     is_ready: bool,
     membership: &Membership,
-    reports: &BTreeMap<u64, Report>,
-    partitions: &[(u32, GroupStatus)],
+    reports: &BTreeMap<NodeId, Report>,
+    partitions: &[(PartitionId, GroupStatus)],
 ) -> ClusterStatus {
     let nodes = membership.nodes.iter().map(|(id, entry)| {
         let report = reports.get(id);
@@ -42,7 +43,7 @@ pub(crate) fn cluster(
             connections: report.map_or(0, |report| report.connections),
             leaders: partitions
                 .iter()
-                .filter(|(_, status)| status.leadership.leader == Some(NodeId(*id)))
+                .filter(|(_, status)| status.leadership.leader == Some(*id))
                 .count(),
             unreachable: report.iter().flat_map(|report| &report.unreachable).copied().collect(),
             loses_large_packets: report
@@ -58,16 +59,16 @@ pub(crate) fn cluster(
         hub: if is_ready { Readiness::Ready } else { Readiness::Starting },
         lowest_version: membership.lowest_version,
         nodes: nodes.collect::<Vec<_>>(),
-        partitions: partitions.iter().map(|status| partition(status, reports)).collect(),
+        partitions: partitions.iter().map(|status| describe_partition(status, reports)).collect(),
     }
 }
 
 fn state(
-    id: u64,
+    id: NodeId,
     entry: &NodeEntry,
     report: Option<&Report>,
     membership: &Membership,
-    partitions: &[(u32, GroupStatus)],
+    partitions: &[(PartitionId, GroupStatus)],
 ) -> NodeState {
     let Some(report) = report else { return NodeState::Down };
     let has_all_places = partitions.iter().all(|(_, status)| {
@@ -87,28 +88,28 @@ fn state(
 }
 
 /// Whether the node reports one of these replicas.
-fn has_replica(node: u64, report: &Report, replicas: &[ReplicaId]) -> bool {
+fn has_replica(node: NodeId, report: &Report, replicas: &[ReplicaId]) -> bool {
     replicas.iter().any(|replica| {
-        replica.node().0 == node
+        replica.node() == node
             && report.replicas.iter().any(|reported| reported.replica == replica.0)
     })
 }
 
-fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<u64> {
-    replicas.iter().map(|replica| replica.node().0).collect()
+fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<NodeId> {
+    replicas.iter().map(|replica| replica.node()).collect()
 }
 
 /// The report of this node about a partition, if it leads it.
-pub(crate) fn report_lead(group: u32, status: &GroupStatus) -> Option<LeadReport> {
+pub(crate) fn report_lead(partition: PartitionId, status: &GroupStatus) -> Option<LeadReport> {
     let behind = status.lag.iter().filter(|(_, lag)| lag.is_none_or(|lag| lag > LAG_MAX));
     let behind = behind.map(|(replica, _)| *replica).chain(status.unsettled.iter().copied());
     let successors = status.lag.iter().filter(|(replica, lag)| {
         status.members.voters.contains(replica) && lag.is_some_and(|lag| lag <= LEADER_LAG_MAX)
     });
     status.leadership.leading.then(|| LeadReport {
-        group,
+        partition,
         term: status.leadership.term,
-        successors: successors.map(|(replica, _)| replica.node().0).collect(),
+        successors: successors.map(|(replica, _)| replica.node()).collect(),
         behind: node_ids(&behind.collect::<Vec<_>>()).into_iter().collect(),
         is_changing: !status.members.outgoing.is_empty() || !status.unsettled.is_empty(),
     })
@@ -116,32 +117,33 @@ pub(crate) fn report_lead(group: u32, status: &GroupStatus) -> Option<LeadReport
 
 /// The node that leads a partition, with its report. `status` is that of the replica on this node.
 pub(crate) fn find_lead<'r>(
-    reports: &'r BTreeMap<u64, Report>,
-    group: u32,
+    reports: &'r BTreeMap<NodeId, Report>,
+    partition: PartitionId,
     status: &GroupStatus,
-) -> Option<(u64, &'r LeadReport)> {
+) -> Option<(NodeId, &'r LeadReport)> {
     let leads =
         reports.iter().flat_map(|(node, report)| report.leads.iter().map(|lead| (*node, lead)));
-    let leads =
-        leads.filter(|(_, lead)| lead.group == group && lead.term >= status.leadership.term);
+    let leads = leads
+        .filter(|(_, lead)| lead.partition == partition && lead.term >= status.leadership.term);
     leads.max_by_key(|(_, lead)| lead.term)
 }
 
-fn partition(
-    (group, status): &(u32, GroupStatus),
-    reports: &BTreeMap<u64, Report>,
+fn describe_partition(
+    (partition, status): &(PartitionId, GroupStatus),
+    reports: &BTreeMap<NodeId, Report>,
 ) -> PartitionStatus {
     let Replicas { voters, learners, outgoing } = &*status.members;
-    let own = report_lead(*group, status);
-    let lead = find_lead(reports, *group, status);
-    let leader = lead.map(|(node, _)| node).or(status.leadership.leader.map(|node| node.0));
+    let own = report_lead(*partition, status);
+    let lead = find_lead(reports, *partition, status);
+    let leader = lead.map(|(node, _)| node).or(status.leadership.leader);
     let lead = own.as_ref().or(lead.map(|(_, lead)| lead));
     let failed = reports.iter().filter(|(_, report)| {
-        report.replicas.iter().any(|replica| replica.group == *group && replica.failed)
+        report.replicas.iter().any(|replica| replica.partition == *partition && replica.failed)
     });
     PartitionStatus {
-        id: *group,
-        event_partition: group.checked_sub(1).map(|partition| partition.to_string()),
+        name: *partition,
+        id: partition.index(),
+        event_partition: partition.number().map(|number| number.to_string()),
         leader,
         replicas: node_ids(voters),
         learners: node_ids(learners),
@@ -155,21 +157,24 @@ fn partition(
 
 /// Whether a running node has yet to confirm the last change of the replicas. A new leader has no confirmation from a node that
 /// is down, however old the change is.
-fn is_changing(lead: &LeadReport, reports: &BTreeMap<u64, Report>) -> bool {
+fn is_changing(lead: &LeadReport, reports: &BTreeMap<NodeId, Report>) -> bool {
     lead.is_changing && lead.behind.iter().any(|node| reports.contains_key(node))
 }
 
 /// Enters the present leaders. A new leader of the system partition has to start its work first.
-pub(crate) fn update_leaders(cluster: &mut ClusterStatus, partitions: &[(u32, GroupStatus)]) {
-    for (known, (group, status)) in cluster.partitions.iter_mut().zip(partitions) {
-        let leader = status.leadership.leader.map(|node| node.0);
+pub(crate) fn update_leaders(
+    cluster: &mut ClusterStatus,
+    partitions: &[(PartitionId, GroupStatus)],
+) {
+    for (known, (partition, status)) in cluster.partitions.iter_mut().zip(partitions) {
+        let leader = status.leadership.leader;
         // A replica without a vote notices the end of a leader only when there is a new one.
         let is_newer = leader.is_none() && status.replica.is_some() && status.failure.is_none()
             || known.term < status.leadership.term;
-        if known.id == *group && known.leader != leader && is_newer {
+        if known.name == *partition && known.leader != leader && is_newer {
             known.leader = leader;
             known.term = status.leadership.term;
-            if *group == 0 {
+            if *partition == PartitionId::System {
                 cluster.hub = Readiness::Starting;
             }
         }
@@ -181,13 +186,13 @@ pub(crate) fn update_leaders(cluster: &mut ClusterStatus, partitions: &[(u32, Gr
 }
 
 /// Reports in the log that the only copy of a partition is damaged. Returns whether there is such a partition.
-pub(crate) fn report_lost_data(partitions: &[(u32, GroupStatus)]) -> bool {
+pub(crate) fn report_lost_data(partitions: &[(PartitionId, GroupStatus)]) -> bool {
     let mut has_lost_data = false;
     for (partition, status) in partitions {
         if status.failure.as_ref().is_some_and(|failure| failure.needs_replacement()) {
             has_lost_data = true;
             tracing::error!(
-                partition,
+                %partition,
                 "the data of this partition is damaged, and no other node has a copy: restore the data directory from a backup"
             );
         }
@@ -202,7 +207,7 @@ pub(crate) fn has_caught_up(status: &GroupStatus) -> bool {
 
 /// Whether at most one replica of this node has not caught up, and has no vote: it is damaged, or replaces a damaged one. Replicas
 /// with a vote must catch up, because the other nodes may be restarted next.
-fn misses_one_replica(partitions: &[(u32, GroupStatus)]) -> bool {
+fn misses_one_replica(partitions: &[(PartitionId, GroupStatus)]) -> bool {
     let mut missing =
         partitions.iter().map(|(_, status)| status).filter(|status| !has_caught_up(status));
     let has_vote = missing.next().is_some_and(|status| {
@@ -225,7 +230,7 @@ fn host(address: &str) -> &str {
 /// The reasons for which a node is not ready. `is_served` says whether a hub accepted clients through this node since its
 /// start. A node that `has_contact` with the majority stays ready during an election.
 pub(crate) fn not_ready(
-    partitions: &[(u32, GroupStatus)],
+    partitions: &[(PartitionId, GroupStatus)],
     has_caught_up: bool,
     is_served: bool,
     is_stopping: bool,
@@ -237,10 +242,11 @@ pub(crate) fn not_ready(
     }
     let system = partitions.first().map(|(_, status)| status);
     if let Some(failure) = system.and_then(|status| status.failure.as_deref()) {
-        reasons.push(format!("partition 0 has stopped on this node: {failure}"));
+        reasons.push(format!("partition system has stopped on this node: {failure}"));
     } else if !has_contact && system.is_none_or(|status| status.leadership.leader.is_none()) {
-        reasons
-            .push("no contact with a majority of the nodes: partition 0 has no leader".to_owned());
+        reasons.push(
+            "no contact with a majority of the nodes: partition system has no leader".to_owned(),
+        );
     }
     if !has_caught_up && !misses_one_replica(partitions) {
         reasons.push("the replicas of this node have not caught up yet".to_owned());
@@ -282,7 +288,7 @@ mod tests {
             (vec![good(), good(), behind(true)], false),
             (vec![good(), behind(false), behind(false)], false),
         ] {
-            let partitions: Vec<_> = (0..).zip(partitions).collect();
+            let partitions: Vec<_> = PartitionId::all(2).zip(partitions).collect();
             let reasons = not_ready(&partitions, false, true, false, false);
             assert_eq!(reasons.is_empty(), is_ready, "{partitions:?}: {reasons:?}");
         }
@@ -296,7 +302,11 @@ mod tests {
                 GroupStatus { lag: vec![(second, Some(3)), (third, lag)], ..led_by(Some(1)) };
             status.leadership.leading = true;
             status.members = Replicas { voters: vec![second, third], ..Replicas::default() }.into();
-            assert_eq!(report_lead(1, &status).unwrap().successors, successors, "{lag:?}");
+            assert_eq!(
+                report_lead(PartitionId::System, &status).unwrap().successors,
+                Vec::from_iter(successors.iter().copied().map(NodeId)),
+                "{lag:?}"
+            );
         }
     }
 
@@ -306,8 +316,11 @@ mod tests {
         status.leadership.leading = true;
         status.unsettled = vec![ReplicaId::first(NodeId(3))];
         for (running, is_changing) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
-            let reports = running.iter().map(|node| (*node, Report::default())).collect();
-            assert_eq!(partition(&(1, status.clone()), &reports).changing, is_changing);
+            let reports = running.iter().map(|node| (NodeId(*node), Report::default())).collect();
+            assert_eq!(
+                describe_partition(&(PartitionId::Device(0), status.clone()), &reports).changing,
+                is_changing
+            );
         }
     }
 
@@ -319,7 +332,8 @@ mod tests {
             (None, Some(1), true, false, false),
             (Some(1), Some(1), true, true, false),
         ] {
-            let partitions = [(0, led_by(system)), (1, led_by(other))];
+            let partitions =
+                [(PartitionId::System, led_by(system)), (PartitionId::Device(0), led_by(other))];
             let reasons = not_ready(&partitions, has_caught_up, true, is_stopping, false);
             assert_eq!(reasons.is_empty(), is_ready, "{system:?}, {other:?}: {reasons:?}");
         }

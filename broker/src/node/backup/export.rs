@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::Context;
 use bytes::Bytes;
 use ironhub_api::commands::COMMANDS_VERSION;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, StateView};
 use ironhub_domain::blob::{FileId, FileRecord};
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::UnixMs;
 
 use super::format::{BackupEntry, ENTRY_BYTES, FilePart, Header, Missing};
@@ -81,8 +81,8 @@ fn write_rows(
     let nodes = backup::document_key(DocumentKind::Cluster, membership::DOCUMENT);
     let mut rows = Vec::new();
     let mut bytes = 0;
-    for group in (0..=partitions).map(GroupId) {
-        let (from, to) = backup::key_range(group);
+    for partition in PartitionId::all(partitions) {
+        let (from, to) = backup::key_range(partition);
         let mut sent = Ok(());
         view.scan(area, &from, &to, &mut |key, value| {
             if key != nodes && secrets.iter().all(|secret| key != secret) {
@@ -95,7 +95,7 @@ fn write_rows(
             }
             if sent.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })
-        .with_context(|| format!("reading partition {}", group.0))?;
+        .with_context(|| format!("reading partition {partition}"))?;
         sent?;
     }
     output.send(&rows_entry(area, rows))
@@ -111,9 +111,9 @@ fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
 /// Writes the files that have a record in the view. A file that cannot be read is listed as missing.
 fn write_files(cluster: &Cluster, view: &dyn StateView, output: &mut Output) -> anyhow::Result<()> {
     let mut batch = FileBatch { cluster, output, parts: Vec::new(), bytes: 0 };
-    for group in (1..=cluster.replicas().device_partitions()).map(GroupId) {
+    for partition in PartitionId::devices(cluster.replicas().device_partitions()) {
         for shard in 0..=u8::MAX {
-            for (id, file) in backup::read_files(view, group, shard)? {
+            for (id, file) in backup::read_files(view, partition, shard)? {
                 batch.add(id, file)?;
             }
         }

@@ -20,8 +20,8 @@ use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::{Area, Change, StateStore, StorageError};
-use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::clock_history::ClockHistory;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::limits::PARTITIONS_MAX;
 use ironhub_domain::partition::RestoreTime;
 use ironhub_domain::time::UnixMs;
@@ -167,23 +167,21 @@ impl Restore {
     async fn create_replicas(&self) -> anyhow::Result<()> {
         let Header { partitions, created, clock, .. } = &self.header;
         let mut node_file = NodeFile::of_restored_hub(*partitions, UnixMs(*created));
-        let mut config = NodeConfig::single(NodeId(node_file.node_id));
+        let mut config = NodeConfig::single(node_file.node_id);
         config.engine.hub = node_file.hub()?;
         let watermarks = Watermarks::new(*partitions);
-        let groups = (0..=*partitions).map(GroupId);
-        let machines =
-            groups.clone().map(|group| (group, PartitionMachine::new(group, watermarks.clone())));
-        let node =
-            Node::start(config, self.log.clone(), self.store.clone(), machines.collect(), NoPeers)?;
-        for group in groups {
-            Partition::new(node.partition(group)).led().await?;
+        let machines = PartitionMachine::create_all(*partitions, &watermarks);
+        let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
+        for partition in PartitionId::all(*partitions) {
+            Partition::new(node.partition(partition.group())).led().await?;
         }
         // The node announces its address when it starts.
         let mut membership =
             Membership::of_founder(node_file.node_id, String::new(), String::new());
         membership.clock = ClockHistory::from_json(serde_json::from_str(clock)?)?;
         membership.latest_backup = *created;
-        store_membership(&Partition::new(node.partition(GroupId(0))), &membership, None).await?;
+        let system = Partition::new(node.partition(PartitionId::System.group()));
+        store_membership(&system, &membership, None).await?;
         node.stop();
         if let Some(failure) = node.failure() {
             bail!("{failure}");

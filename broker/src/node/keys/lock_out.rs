@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::NodeId;
 use tokio::time::{Instant, sleep};
 
 use crate::frontends::http::{HubKey, KeyStep};
@@ -19,10 +19,10 @@ const STEP_TIME: Duration = Duration::from_secs(10);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// Returns the nodes that are locked out. Only on the node that leads. After an error, it can be repeated.
-pub(crate) async fn run(cluster: &Cluster, keep: &[u64]) -> Result<Vec<u64>, HubError> {
+pub(crate) async fn run(cluster: &Cluster, keep: &[NodeId]) -> Result<Vec<NodeId>, HubError> {
     let _closure = cluster.members().close().await;
     for node in keep {
-        if cluster.report_of(NodeId(*node)).await.is_none() {
+        if cluster.report_of(*node).await.is_none() {
             return refuse(format!("node {node} does not answer; start it, or do not keep it"));
         }
     }
@@ -35,7 +35,7 @@ pub(crate) async fn run(cluster: &Cluster, keep: &[u64]) -> Result<Vec<u64>, Hub
     fencing.await?;
     let deadline = Instant::now() + STEP_TIME;
     for node in &lost {
-        while cluster.report_of(NodeId(*node)).await.is_some() {
+        while cluster.report_of(*node).await.is_some() {
             wait(deadline, format!("node {node} is still connected")).await?;
         }
     }
@@ -75,8 +75,12 @@ async fn wait(deadline: Instant, problem: String) -> Result<(), HubError> {
 }
 
 /// The nodes that are not in `keep`. Fails if the hub could not continue without them.
-fn list_lost(membership: &Membership, keep: &[u64], leader: NodeId) -> Result<Vec<u64>, HubError> {
-    let (kept, lost): (Vec<u64>, Vec<u64>) =
+fn list_lost(
+    membership: &Membership,
+    keep: &[NodeId],
+    leader: NodeId,
+) -> Result<Vec<NodeId>, HubError> {
+    let (kept, lost): (Vec<NodeId>, Vec<NodeId>) =
         membership.nodes.keys().partition(|node| keep.contains(node));
     if kept.len() <= lost.len() {
         return refuse(format!(
@@ -84,10 +88,10 @@ fn list_lost(membership: &Membership, keep: &[u64], leader: NodeId) -> Result<Ve
             membership.nodes.len()
         ));
     }
-    if lost.contains(&leader.0) {
+    if lost.contains(&leader) {
         return refuse(format!(
-            "node {} leads the hub; first run `ironhub partition transfer 0 --to {}`",
-            leader.0, kept[0]
+            "node {leader} leads the hub; first run `ironhub partition transfer --name system --to {}`",
+            kept[0]
         ));
     }
     Ok(lost)

@@ -14,6 +14,7 @@ use ironhub_api::wire;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::provisioning::DeviceAuthority;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::{Authority, Secrets};
@@ -180,7 +181,7 @@ impl Keyring {
     }
 
     /// All keys of the hub with their ages. The `outdated` nodes need the old authority of the nodes, if there is one.
-    pub(super) fn list(&self, outdated: &[u64]) -> anyhow::Result<Vec<KeyStatus>> {
+    pub(super) fn list(&self, outdated: &[NodeId]) -> anyhow::Result<Vec<KeyStatus>> {
         self.note_key_ages()?;
         let ages = self.key_ages()?.unwrap_or_default();
         let mut keys: Vec<KeyStatus> = Vec::new();
@@ -207,7 +208,7 @@ impl Keyring {
         self: &Arc<Self>,
         key: HubKey,
         step: KeyStep,
-        outdated: &[u64],
+        outdated: &[NodeId],
     ) -> Result<(), HubError> {
         let keys = self.list(outdated).map_err(internal_error)?;
         let name = key.name();
@@ -232,7 +233,7 @@ impl Keyring {
             return refuse(why.into());
         }
         if key == HubKey::NodeAuthority && step == KeyStep::End && !outdated.is_empty() {
-            let nodes: Vec<String> = outdated.iter().map(u64::to_string).collect();
+            let nodes: Vec<String> = outdated.iter().map(NodeId::to_string).collect();
             return refuse(format!(
                 "node {} does not run or does not know the new node-ca yet. Start it, or use --force; the node must then \
                  join again with an empty data directory",

@@ -6,9 +6,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
 use ironhub_domain::auth::connection_host;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, find_hub};
 use ironhub_peer::{Member, Members};
@@ -28,7 +28,7 @@ const FORMAT: u32 = 4;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeFile {
     format: u32,
-    pub(crate) node_id: u64,
+    pub(crate) node_id: NodeId,
     /// Number of device partitions of the hub.
     pub(crate) partitions: u32,
     /// Id of the hub. Empty until the node has created a hub or joined one.
@@ -40,7 +40,7 @@ pub(crate) struct NodeFile {
     /// The nodes of the hub, by id, so that this node finds them even without its log and state. Empty until the creation of
     /// the hub is complete.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    members: BTreeMap<u64, (String, u64)>,
+    members: BTreeMap<NodeId, (String, u64)>,
     /// See [`Membership::next_serial`]. A list of members with a lower number is older than this one.
     #[serde(default)]
     next_serial: u32,
@@ -136,7 +136,14 @@ impl NodeFile {
     pub(crate) fn of_restored_hub(partitions: u32, backup: UnixMs) -> Self {
         let hub = new_hub_id();
         let restored_from = backup.iso8601();
-        Self { format: FORMAT, node_id: 1, partitions, hub, restored_from, ..Self::default() }
+        Self {
+            format: FORMAT,
+            node_id: NodeId(1),
+            partitions,
+            hub,
+            restored_from,
+            ..Self::default()
+        }
     }
 
     /// Joins the hub at the configured addresses. Returns nothing if this node must create it.
@@ -151,7 +158,7 @@ impl NodeFile {
         )?;
         let found = find_hub(
             JoinConfig {
-                node: NodeId(cluster.node_id),
+                node: cluster.node_id,
                 address: address(cluster, listener)?,
                 zone: cluster.zone.clone(),
                 join: cluster.join.clone(),
@@ -201,8 +208,8 @@ impl NodeFile {
                 node.node_id
             );
             tracing::warn!(
-                asked,
-                node = node.node_id,
+                asked = asked.0,
+                node = node.node_id.0,
                 "--node-id ignored: the data directory has another id"
             );
         }
@@ -285,7 +292,7 @@ impl NodeFile {
         self.members
             .iter()
             .map(|(node, (address, incarnation))| {
-                (NodeId(*node), Member { address: address.clone(), incarnation: *incarnation })
+                (*node, Member { address: address.clone(), incarnation: *incarnation })
             })
             .collect()
     }
@@ -315,11 +322,11 @@ fn new_hub_id() -> String {
     hex::encode(rand::random::<[u8; 16]>())
 }
 
-fn entries(members: &Members) -> BTreeMap<u64, (String, u64)> {
+fn entries(members: &Members) -> BTreeMap<NodeId, (String, u64)> {
     members
         .nodes
         .iter()
-        .map(|(node, member)| (node.0, (member.address.clone(), member.incarnation)))
+        .map(|(node, member)| (*node, (member.address.clone(), member.incarnation)))
         .collect()
 }
 
@@ -415,7 +422,7 @@ mod tests {
     fn node_file_and_its_copy_have_the_newest_members() {
         let dir = std::env::temp_dir().join(format!("ironhub-identity-{}", std::process::id()));
         fs::create_dir_all(dir.join("log")).unwrap();
-        let old = Membership::of_founder(1, "old:7400".into(), String::new());
+        let old = Membership::of_founder(NodeId(1), "old:7400".into(), String::new());
         let mut new = old.clone();
         new.serial();
         new.announce(NodeId(1), "new:7400", "");

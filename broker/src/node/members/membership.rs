@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use anyhow::Context;
 use ironhub_api::commands::COMMANDS_VERSION;
-use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
@@ -36,14 +36,14 @@ pub(crate) struct Membership {
     /// Serial number for the next node with an empty disk, and for the next replica that replaces a damaged one.
     pub(crate) next_serial: u32,
     /// The nodes by id.
-    pub(crate) nodes: BTreeMap<u64, NodeEntry>,
+    pub(crate) nodes: BTreeMap<NodeId, NodeEntry>,
     #[serde(with = "clock_json")]
     pub(crate) clock: ClockHistory,
     /// The lowest [`COMMANDS_VERSION`] of all nodes. A version that adds a command must not write it before this number
     /// has risen, because a replica stops at a command that it does not know.
     pub(crate) lowest_version: u32,
     /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
-    pub(crate) pins: BTreeMap<u32, (u64, u64)>,
+    pub(crate) pins: BTreeMap<PartitionId, (NodeId, u64)>,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     pub(crate) latest_backup: u64,
 }
@@ -81,7 +81,7 @@ pub(crate) struct NodeEntry {
 
 impl Membership {
     /// The document of a new hub.
-    pub(crate) fn of_founder(node: u64, address: String, zone: String) -> Self {
+    pub(crate) fn of_founder(node: NodeId, address: String, zone: String) -> Self {
         let entry = NodeEntry {
             address,
             zone,
@@ -103,7 +103,7 @@ impl Membership {
     /// Adds a node, or replaces the entry of a node that lost its disk. `is_up` says whether a node with this id runs. Returns
     /// whether the document changed.
     pub(crate) fn admit(&mut self, request: &JoinRequest, is_up: bool) -> Result<bool, Refusal> {
-        let node = request.node.0;
+        let node = request.node;
         let instance = hex::encode(request.instance);
         match self.nodes.get(&node) {
             Some(known) if known.instance == instance => return Ok(false),
@@ -133,7 +133,7 @@ impl Membership {
     }
 
     /// Makes the other nodes refuse the certificate of this one, and forget its address. It must join again with an empty disk.
-    pub(crate) fn fence(&mut self, node: u64) {
+    pub(crate) fn fence(&mut self, node: NodeId) {
         let incarnation = self.serial();
         if let Some(entry) = self.nodes.get_mut(&node) {
             entry.incarnation = incarnation;
@@ -144,7 +144,7 @@ impl Membership {
 
     /// Takes over the address and the zone with which a node started. Returns whether the document changed.
     pub(crate) fn announce(&mut self, node: NodeId, address: &str, zone: &str) -> bool {
-        let Some(entry) = self.nodes.get_mut(&node.0) else { return false };
+        let Some(entry) = self.nodes.get_mut(&node) else { return false };
         // The node must get its share of the leaders again.
         let had_pins = !std::mem::take(&mut self.pins).is_empty();
         let changed = entry.address != address || entry.zone != zone || entry.draining || had_pins;
@@ -164,30 +164,30 @@ impl Membership {
     /// Keeps leaderships away from a node, or ends that. A node that `stops` also gets its turn, after all others that asked before.
     /// Returns whether the document changed, or `None` for an unknown node.
     pub(crate) fn drain(&mut self, node: NodeId, draining: bool, stops: bool) -> Option<bool> {
-        let known = self.nodes.get(&node.0)?;
+        let known = self.nodes.get(&node)?;
         let stop_turn = match (draining, stops, known.stop_turn) {
             (false, ..) => 0,
             (true, true, 0) => self.serial(),
             (true, _, turn) => turn,
         };
-        let entry = self.nodes.get_mut(&node.0)?;
+        let entry = self.nodes.get_mut(&node)?;
         let changed = (entry.draining, entry.stop_turn) != (draining, stop_turn);
         (entry.draining, entry.stop_turn) = (draining, stop_turn);
         Some(changed)
     }
 
     /// Keeps the leader of a partition on a node for a while, even if the node then leads more than its share.
-    pub(crate) fn pin(&mut self, partition: u32, node: u64, now: UnixMs) {
+    pub(crate) fn pin(&mut self, partition: PartitionId, node: NodeId, now: UnixMs) {
         self.pins.retain(|_, (_, until)| *until > now.0);
         self.pins.insert(partition, (node, now.0 + PIN_MS));
     }
 
-    pub(crate) fn find_pin(&self, partition: u32, now: UnixMs) -> Option<NodeId> {
-        self.pins.get(&partition).filter(|(_, until)| *until > now.0).map(|(node, _)| NodeId(*node))
+    pub(crate) fn find_pin(&self, partition: PartitionId, now: UnixMs) -> Option<NodeId> {
+        self.pins.get(&partition).filter(|(_, until)| *until > now.0).map(|(node, _)| *node)
     }
 
     /// The lowest version that the nodes report. A node that is down may still have the lowest known one.
-    pub(crate) fn find_lowest_version(&self, reported: impl Fn(u64) -> Option<u32>) -> u32 {
+    pub(crate) fn find_lowest_version(&self, reported: impl Fn(NodeId) -> Option<u32>) -> u32 {
         let versions = self.nodes.keys().map(|node| reported(*node).unwrap_or(self.lowest_version));
         versions.min().unwrap_or(self.lowest_version)
     }
@@ -205,7 +205,7 @@ impl Membership {
             .iter()
             .map(|(node, entry)| {
                 let incarnation = u64::from(entry.incarnation);
-                (NodeId(*node), Member { address: entry.address.clone(), incarnation })
+                (*node, Member { address: entry.address.clone(), incarnation })
             })
             .collect()
     }
@@ -266,8 +266,8 @@ mod tests {
 
     #[test]
     fn a_node_gets_a_new_incarnation_only_for_a_new_disk() {
-        let mut hub = Membership::of_founder(1, "10.0.0.1:7400".into(), String::new());
-        let incarnation = |hub: &Membership, node| hub.nodes[&node].incarnation;
+        let mut hub = Membership::of_founder(NodeId(1), "10.0.0.1:7400".into(), String::new());
+        let incarnation = |hub: &Membership, node| hub.nodes[&NodeId(node)].incarnation;
         assert_eq!(hub.admit(&request(2, 5), false), Ok(true));
         assert_eq!(hub.admit(&request(2, 5), true), Ok(false), "repeated");
         assert_eq!(incarnation(&hub, 2), 1);
@@ -282,12 +282,12 @@ mod tests {
 
     #[test]
     fn the_lowest_version_rises_only_when_all_nodes_report_a_higher_one() {
-        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        let mut hub = Membership::of_founder(NodeId(1), "a:1".into(), String::new());
         hub.admit(&request(2, 5), false).unwrap();
         hub.lowest_version = 2;
         for (second, lowest) in [(Some(3), 3), (Some(2), 2), (None, 2), (Some(1), 1)] {
             assert_eq!(
-                hub.find_lowest_version(|node| if node == 2 { second } else { Some(3) }),
+                hub.find_lowest_version(|node| if node.0 == 2 { second } else { Some(3) }),
                 lowest
             );
         }
@@ -295,9 +295,9 @@ mod tests {
 
     #[test]
     fn nodes_stop_in_the_order_of_their_requests() {
-        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        let mut hub = Membership::of_founder(NodeId(1), "a:1".into(), String::new());
         hub.admit(&request(2, 5), false).unwrap();
-        let turn = |hub: &Membership, node| hub.nodes[&node].stop_turn;
+        let turn = |hub: &Membership, node| hub.nodes[&NodeId(node)].stop_turn;
         assert_eq!(hub.drain(NodeId(2), true, false), Some(true));
         assert_eq!(turn(&hub, 2), 0, "the operator only moves the leaders");
         assert_eq!(hub.drain(NodeId(1), true, true), Some(true));
@@ -305,21 +305,21 @@ mod tests {
         assert_eq!(hub.drain(NodeId(1), true, true), Some(false), "repeated");
         assert!(0 < turn(&hub, 1) && turn(&hub, 1) < turn(&hub, 2));
         assert_eq!(hub.drain(NodeId(1), false, false), Some(true));
-        assert_eq!((turn(&hub, 1), hub.nodes[&1].draining), (0, false));
+        assert_eq!((turn(&hub, 1), hub.nodes[&NodeId(1)].draining), (0, false));
         assert_eq!(hub.drain(NodeId(3), true, true), None);
     }
 
     #[test]
     fn a_restart_announces_its_address_and_ends_draining() {
-        let mut hub = Membership::of_founder(1, "a:1".into(), String::new());
+        let mut hub = Membership::of_founder(NodeId(1), "a:1".into(), String::new());
         assert!(!hub.announce(NodeId(1), "a:1", ""));
         assert!(hub.announce(NodeId(1), "b:1", "z"));
-        hub.nodes.get_mut(&1).unwrap().draining = true;
+        hub.nodes.get_mut(&NodeId(1)).unwrap().draining = true;
         assert!(hub.announce(NodeId(1), "b:1", "z"));
-        assert!(!hub.nodes[&1].draining);
+        assert!(!hub.nodes[&NodeId(1)].draining);
         assert_eq!(hub.drain(NodeId(1), true, true), Some(true));
         assert!(hub.announce(NodeId(1), "b:1", "z"));
-        assert_eq!((hub.nodes[&1].draining, hub.nodes[&1].stop_turn), (false, 0));
+        assert_eq!((hub.nodes[&NodeId(1)].draining, hub.nodes[&NodeId(1)].stop_turn), (false, 0));
         assert!(!hub.announce(NodeId(2), "c:1", ""), "not a member");
         let text = serde_json::to_vec(&hub).unwrap();
         assert_eq!(serde_json::from_slice::<Membership>(&text).unwrap(), hub);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use ironhub_cluster::partition::HubId;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 use ironhub_peer::Members;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -112,8 +113,10 @@ impl MemberList {
         let system = self.replicas.system()?;
         // Another leader may have changed it.
         system.read_barrier().await?;
-        let (mut membership, etag) =
-            self.load().map_err(internal_error)?.ok_or(HubError::NoLeader { partition: 0 })?;
+        let (mut membership, etag) = self
+            .load()
+            .map_err(internal_error)?
+            .ok_or(HubError::NoLeader { partition: PartitionId::System })?;
         if change(&mut membership)? {
             self.save(&membership, Some(etag)).await?;
         }

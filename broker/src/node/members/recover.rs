@@ -10,7 +10,7 @@ use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
 use ironhub_cluster::storage::StateStore;
-use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 
 use super::identity::NodeFile;
@@ -22,22 +22,30 @@ use crate::partition::{Partition, PartitionMachine, Watermarks};
 ///
 /// Without `partitions`, this node becomes the only one of the hub: the others can return only with empty data directories. With
 /// `partitions`, the hub keeps its nodes, and they get new copies of these partitions.
-pub async fn recover(dir: &Path, partitions: &[u32], carry_out: bool) -> anyhow::Result<Recovery> {
+pub async fn recover(
+    dir: &Path,
+    partitions: &[PartitionId],
+    carry_out: bool,
+) -> anyhow::Result<Recovery> {
     check_user(dir)?;
     data_dir::open(dir)?;
     let _lock = storage::lock(dir)?;
     let node_file = NodeFile::load(dir)?;
     let (log, store) = storage::open(dir)?;
     let is_whole_hub = partitions.is_empty();
-    let groups =
-        if is_whole_hub { (0..=node_file.partitions).collect() } else { partitions.to_vec() };
-    let mut copies = Copies { node_file, log, store, groups };
-    if let Some(unknown) = copies.groups.iter().find(|group| **group > copies.node_file.partitions)
+    let partitions = if is_whole_hub {
+        PartitionId::all(node_file.partitions).collect()
+    } else {
+        partitions.to_vec()
+    };
+    let mut copies = Copies { node_file, log, store, partitions };
+    if let Some(unknown) =
+        copies.partitions.iter().find(|partition| !partition.exists(copies.node_file.partitions))
     {
         anyhow::bail!("the hub has no partition {unknown}");
     }
     let id = copies.node_file.node_id;
-    let others: Vec<u64> =
+    let others: Vec<NodeId> =
         copies.membership()?.0.nodes.into_keys().filter(|node| *node != id).collect();
     anyhow::ensure!(!others.is_empty(), "the hub has no other nodes; start this one");
     let mut found = copies.open(false, is_whole_hub).await?;
@@ -64,7 +72,7 @@ struct Copies {
     node_file: NodeFile,
     log: Arc<dyn LogStore>,
     store: Arc<dyn StateStore>,
-    groups: Vec<u32>,
+    partitions: Vec<PartitionId>,
 }
 
 impl Copies {
@@ -79,46 +87,38 @@ impl Copies {
         carry_out: bool,
         is_whole_hub: bool,
     ) -> anyhow::Result<Vec<PartitionCopy>> {
-        let id = NodeId(self.node_file.node_id);
+        let id = self.node_file.node_id;
         let count = self.node_file.partitions;
-        let positions: Vec<_> = self.groups.iter().map(|group| self.position(*group)).collect();
+        let positions: Vec<_> =
+            self.partitions.iter().map(|partition| self.position(*partition)).collect();
         let watermarks = Watermarks::new(count);
         let mut config = NodeConfig::new(id, None);
         config.engine.hub = self.node_file.hub()?;
         config.engine.incarnation = self.node_file.incarnation.into();
         if carry_out {
-            config.engine.orphaned = self.groups.iter().copied().map(GroupId).collect();
+            config.engine.orphaned =
+                self.partitions.iter().copied().map(PartitionId::group).collect();
         }
-        let machines = (0..=count)
-            .map(GroupId)
-            .map(|group| (group, PartitionMachine::new(group, watermarks.clone())))
-            .collect();
+        let machines = PartitionMachine::create_all(count, &watermarks);
         let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
         let mut copies = Vec::new();
-        for (group, (index, term)) in self.groups.iter().zip(positions) {
-            let partition = Partition::new(node.partition(GroupId(*group)));
+        for (&name, (index, term)) in self.partitions.iter().zip(positions) {
+            let partition = Partition::new(node.partition(name.group()));
             let mut failure = failure(&partition.status());
             if carry_out && failure.is_none() {
                 failure = partition.led().await.err().map(|error| error.to_string());
             }
-            let events = watermarks.subscribe(GroupId(*group), Stream::BUILT_IN);
+            let events = watermarks.subscribe(name, Stream::BUILT_IN);
             let last_event = events.map(|log| log.borrow().last_enqueued).filter(|time| time.0 > 0);
-            copies.push(PartitionCopy {
-                id: *group,
-                event_partition: group.checked_sub(1).map(|partition| partition.to_string()),
-                index,
-                term,
-                last_event,
-                failure,
-            });
+            copies.push(PartitionCopy { name, index, term, last_event, failure });
         }
-        if carry_out && self.groups.contains(&0) {
+        if carry_out && self.partitions.contains(&PartitionId::System) {
             let (mut membership, etag) = self.membership()?;
             membership.skip_serials();
             if is_whole_hub {
-                membership.nodes.retain(|node, _| *node == id.0);
+                membership.nodes.retain(|node, _| *node == id);
             }
-            let system = Partition::new(node.partition(GroupId(0)));
+            let system = Partition::new(node.partition(PartitionId::System.group()));
             let stored = store_membership(&system, &membership, Some(etag)).await;
             stored.context("the system partition cannot continue with this copy")?;
         }
@@ -131,10 +131,9 @@ impl Copies {
     }
 
     /// Index and term of the last entry in the log.
-    fn position(&self, group: u32) -> (u64, u64) {
-        let group = GroupId(group);
-        let index = self.log.group(group).unwrap_or_default().last_index;
-        (index, self.log.term(group, index).unwrap_or_default())
+    fn position(&self, partition: PartitionId) -> (u64, u64) {
+        let index = self.log.group(partition.group()).unwrap_or_default().last_index;
+        (index, self.log.term(partition.group(), index).unwrap_or_default())
     }
 }
 

@@ -4,6 +4,7 @@
 use ironhub_api::replies::Json;
 use ironhub_api::replies::cluster::ClusterStatus;
 use ironhub_cluster::ReplicaId;
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::node::replicas::comparison::Pace;
 
@@ -67,32 +68,31 @@ messages! {
         /// It is draining, or its disk is slow or full.
         19 is_reluctant: bool,
         /// The nodes that it has reached for a while, and those that it has not.
-        20 reachable: Vec<u64>,
-        21 unreachable: Vec<u64>,
+        20 reachable: Vec<NodeId>,
+        21 unreachable: Vec<NodeId>,
         /// The partitions that it leads.
         22 leads: Vec<LeadReport>,
         /// Its clock of blob leases.
         23 lease_clock: Option<u64>,
         /// The nodes that it cannot reach because the network loses large packets.
-        50 loses_large_packets: Vec<u64>,
+        50 loses_large_packets: Vec<NodeId>,
     }
 
     /// The condition of a partition, from its leader.
     LeadReport {
-        1 group: u32,
+        1 partition: PartitionId,
         2 term: u64,
         /// The nodes that could take over at once.
-        3 successors: Vec<u64>,
+        3 successors: Vec<NodeId>,
         /// The nodes whose replicas lag or do not answer.
-        4 behind: Vec<u64>,
+        4 behind: Vec<NodeId>,
         /// The replicas are being changed.
         5 is_changing: bool,
     }
 
     /// The condition of one replica.
     ReplicaReport {
-        /// The partition.
-        1 group: u32,
+        1 partition: PartitionId,
         2 replica: u64,
         /// It has stopped because of an error.
         3 failed: bool,
@@ -126,8 +126,8 @@ messages! {
 
     /// Tells the leader of a partition to hand it over.
     TransferLeader {
-        1 group: u32,
-        2 to: u64,
+        1 partition: PartitionId,
+        2 to: NodeId,
     }
 
     /// Tells the leader that a node has started.
@@ -141,9 +141,9 @@ messages! {
     /// Tells a node which replicas to create and to delete.
     ChangeReplicas {
         /// Partitions and ids of new replicas.
-        1 create: Vec<(u32, u64)>,
+        1 create: Vec<(PartitionId, u64)>,
         /// Partitions and ids of replicas that are no longer needed.
-        2 destroy: Vec<(u32, u64)>,
+        2 destroy: Vec<(PartitionId, u64)>,
     }
 
     /// Tells a node to hand its leaderships over and to take no new ones, or ends that.
@@ -154,14 +154,14 @@ messages! {
 
     /// Asks a node for a digest of a partition's state at a log index.
     GetDigest {
-        1 group: u32,
+        1 partition: PartitionId,
         2 index: u64,
         3 pace: Pace,
     }
 
     /// Tells a node that its replica of a partition differs from those of a majority.
     ReportDamage {
-        1 group: u32,
+        1 partition: PartitionId,
     }
 
     /// Tells a node to read its copies of the files in these shards, and to repair them.
@@ -201,11 +201,11 @@ messages! {
 ironhub_api::names!(Pace { 1 Fast, 2 Slow });
 
 impl ChangeReplicas {
-    pub(crate) fn create(&mut self, group: u32, replica: ReplicaId) {
-        self.create.push((group, replica.0));
+    pub(crate) fn create(&mut self, partition: PartitionId, replica: ReplicaId) {
+        self.create.push((partition, replica.0));
     }
 
-    pub(crate) fn destroy(&mut self, group: u32, replica: ReplicaId) {
-        self.destroy.push((group, replica.0));
+    pub(crate) fn destroy(&mut self, partition: PartitionId, replica: ReplicaId) {
+        self.destroy.push((partition, replica.0));
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use ironhub_api::replies::Json;
 use ironhub_api::replies::diagnostics::{LogEntry, NodeLogLevel};
 use ironhub_api::wire::{self, Member};
-use ironhub_cluster::NodeId;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::monitor::Figures;
 use ironhub_peer::join::{Grant, JoinRequest, Refusal};
 use ironhub_peer::{Handler, IncomingStream};
@@ -128,7 +128,7 @@ async fn admit_to_hub(cluster: &Cluster, request: &JoinRequest) -> Result<Grant,
     if !files.is_complete() {
         return Err(hub_is_starting().into());
     }
-    let entry = membership.nodes.get(&request.node.0).ok_or_else(hub_is_starting)?;
+    let entry = membership.nodes.get(&request.node).ok_or_else(hub_is_starting)?;
     tracing::info!(node = request.node.0, address = request.address, "node admitted to the hub");
     Ok(Grant {
         hub: cluster.members().hub(),

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
-use ironhub_cluster::NodeId;
+use ironhub_domain::ids::NodeId;
 use ironhub_peer::Peers;
 use parking_lot::Mutex;
 
@@ -22,9 +22,9 @@ pub(crate) struct Neighbors {
     node: NodeId,
     /// Set when the cluster port is open.
     peers: OnceLock<Peers>,
-    others: ArcSwap<Vec<u64>>,
+    others: ArcSwap<Vec<NodeId>>,
     /// Whether each node is connected, and since when.
-    connections: Mutex<BTreeMap<u64, (bool, Instant)>>,
+    connections: Mutex<BTreeMap<NodeId, (bool, Instant)>>,
 }
 
 impl Neighbors {
@@ -46,13 +46,13 @@ impl Neighbors {
         self.peers.get().ok_or("the cluster port is closed")
     }
 
-    pub(crate) fn set_members(&self, nodes: impl Iterator<Item = u64>) {
-        let others = nodes.filter(|node| *node != self.node.0);
+    pub(crate) fn set_members(&self, nodes: impl Iterator<Item = NodeId>) {
+        let others = nodes.filter(|node| *node != self.node);
         self.others.store(Arc::new(others.collect()));
     }
 
     /// The other nodes that have been connected for a while, or not. Call it in each round.
-    pub(crate) fn list_steady(&self, is_connected: bool) -> Vec<u64> {
+    pub(crate) fn list_steady(&self, is_connected: bool) -> Vec<NodeId> {
         let mut connections = self.connections.lock();
         let mut others = Vec::clone(&self.others());
         others.retain(|node| {
@@ -68,21 +68,21 @@ impl Neighbors {
 }
 
 impl Network for Neighbors {
-    fn node(&self) -> u64 {
-        self.node.0
+    fn node(&self) -> NodeId {
+        self.node
     }
 
-    fn others(&self) -> Arc<Vec<u64>> {
+    fn others(&self) -> Arc<Vec<NodeId>> {
         self.others.load_full()
     }
 
-    fn is_connected(&self, node: u64) -> bool {
-        self.peers.get().is_some_and(|peers| peers.is_connected(NodeId(node)))
+    fn is_connected(&self, node: NodeId) -> bool {
+        self.peers.get().is_some_and(|peers| peers.is_connected(node))
     }
 
-    fn open(&self, node: u64, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
-        Box::pin(async move {
-            self.peers().map_err(io::Error::other)?.open_stream(NodeId(node), label).await
-        })
+    fn open(&self, node: NodeId, label: u32) -> BoxFuture<'_, io::Result<Box<dyn Stream>>> {
+        Box::pin(
+            async move { self.peers().map_err(io::Error::other)?.open_stream(node, label).await },
+        )
     }
 }

@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use ironhub_api::replies::diagnostics::NodeLogLevel;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use parking_lot::{Condvar, Mutex};
 use tracing::level_filters::LevelFilter;
@@ -106,7 +107,7 @@ impl LogLevel {
         self.apply_default(&mut self.state.lock());
     }
 
-    pub(crate) fn describe(&self, node: u64) -> NodeLogLevel {
+    pub(crate) fn describe(&self, node: NodeId) -> NodeLogLevel {
         let State { filter, until, .. } = &*self.state.lock();
         NodeLogLevel { node, filter: filter.clone(), default: self.default.clone(), until: *until }
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
-use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::links::ask_all;
 use crate::node::admin::status;
@@ -25,7 +25,7 @@ const START_TIME: Duration = Duration::from_secs(2);
 
 /// The history of each node, since this one leads.
 #[derive(Default)]
-pub(crate) struct Balancer(BTreeMap<u64, History>);
+pub(crate) struct Balancer(BTreeMap<NodeId, History>);
 
 #[derive(Default)]
 struct History {
@@ -44,8 +44,8 @@ impl Balancer {
         &mut self,
         cluster: &Cluster,
         membership: &Membership,
-        reports: &BTreeMap<u64, Report>,
-        partitions: &[(u32, GroupStatus)],
+        reports: &BTreeMap<NodeId, Report>,
+        partitions: &[(PartitionId, GroupStatus)],
     ) {
         let now = Instant::now();
         let nodes = membership.nodes.iter().filter_map(|(node, entry)| {
@@ -53,28 +53,29 @@ impl Balancer {
             history.observe(*node, reports.get(node), entry.draining, partitions.len(), now)
         });
         let nodes: Vec<NodeCondition> = nodes.collect();
-        let leads = partitions.iter().filter_map(|(group, status)| {
-            let (leader, lead) = status::find_lead(reports, *group, status)?;
+        let leads = partitions.iter().filter_map(|(partition, status)| {
+            let (leader, lead) = status::find_lead(reports, *partition, status)?;
             Some(Lead {
-                group: GroupId(*group),
-                leader: NodeId(leader),
-                successors: to_ids(&lead.successors),
-                pin: membership.find_pin(*group, clock::now()),
+                group: partition.group(),
+                leader,
+                successors: lead.successors.clone(),
+                pin: membership.find_pin(*partition, clock::now()),
             })
         });
         let leads: Vec<Lead> = leads.collect();
         let mut moves = balance(&nodes, &leads);
         // Last, because this node plans no more afterwards.
-        moves.sort_by_key(|planned| planned.group == GroupId(0));
+        moves.sort_by_key(|planned| planned.group.partition() == PartitionId::System);
         for Move { group, from, to, reason } in moves {
+            let partition = group.partition();
             tracing::debug!(
-                partition = group.0,
+                %partition,
                 from = from.0,
                 to = to.0,
                 ?reason,
                 "moving a leader"
             );
-            match cluster.call(from, TransferLeader { group: group.0, to: to.0 }).await {
+            match cluster.call(from, TransferLeader { partition, to }).await {
                 Ok(()) => metrics::leaders::count_move(reason),
                 // The next round tries again.
                 Err(error) => return tracing::debug!(error, "the leader has not moved"),
@@ -87,7 +88,7 @@ impl History {
     /// Returns `None` for a node that must neither get nor lose leaders.
     fn observe(
         &mut self,
-        node: u64,
+        node: NodeId,
         report: Option<&Report>,
         is_draining: bool,
         partitions: usize,
@@ -114,18 +115,14 @@ impl History {
             .iter()
             .filter(|replica| !replica.failed && !replica.empty && replica.is_complete);
         Some(NodeCondition {
-            node: NodeId(node),
+            node,
             can_lead,
             is_steady: self.steady_at <= Some(now),
             has_all_replicas: intact.count() == partitions,
-            reachable: to_ids(&report.reachable),
-            unreachable: to_ids(&report.unreachable),
+            reachable: report.reachable.clone(),
+            unreachable: report.unreachable.clone(),
         })
     }
-}
-
-fn to_ids(nodes: &[u64]) -> Vec<NodeId> {
-    nodes.iter().copied().map(NodeId).collect()
 }
 
 /// Lets this node lead in spite of a slow disk while it is the bridge between nodes that cannot reach each other. Takes
@@ -136,7 +133,7 @@ pub(crate) async fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
         return false;
     }
     let reachable = cluster.neighbors().list_steady(true);
-    let reports = ask_all(reachable.clone(), |node| cluster.call(NodeId(node), GetReport {})).await;
+    let reports = ask_all(reachable.clone(), |node| cluster.call(node, GetReport {})).await;
     let mut missed = reports.replies.values().flat_map(|report| &report.unreachable);
     let is_bridge = missed.any(|node| reachable.contains(node));
     if cluster.replicas().set_bridge(is_bridge) { is_bridge } else { was_bridge }
@@ -156,11 +153,11 @@ mod tests {
         {
             assert!(
                 history
-                    .observe(1, trouble, false, 0, now)
+                    .observe(NodeId(1), trouble, false, 0, now)
                     .is_none_or(|condition| !condition.can_lead)
             );
             let mut is_steady =
-                |at| history.observe(1, Some(&fit), false, 0, at).unwrap().is_steady;
+                |at| history.observe(NodeId(1), Some(&fit), false, 0, at).unwrap().is_steady;
             assert!(!is_steady(now + wait / 2));
             now += wait;
             assert!(is_steady(now));
@@ -171,7 +168,7 @@ mod tests {
     fn a_node_keeps_its_leaders_while_its_hub_starts() {
         let mut history = History::default();
         let now = Instant::now();
-        let mut observe = |at| history.observe(1, Some(&Report::default()), false, 0, at);
+        let mut observe = |at| history.observe(NodeId(1), Some(&Report::default()), false, 0, at);
         assert_eq!(observe(now), None);
         assert!(!observe(now + START_TIME).unwrap().can_lead);
     }

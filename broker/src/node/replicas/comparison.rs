@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_api::replies::MissingNode;
-use ironhub_cluster::{GroupId, NodeId};
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::links::{NodeReplies, ask_all};
 use crate::metrics;
@@ -33,45 +33,49 @@ pub(crate) enum Pace {
 /// finds damaged files.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     // Not always the same partitions on a node that is often restarted.
-    let mut group = rand::random_range(0..=cluster.replicas().device_partitions());
-    loop {
+    let count = cluster.replicas().device_partitions();
+    let first = rand::random_range(0..=count) as usize;
+    for partition in PartitionId::all(count).cycle().skip(first) {
         tokio::time::sleep(INTERVAL).await;
-        group = (group + 1) % (cluster.replicas().device_partitions() + 1);
         let is_led = cluster
             .replicas()
-            .partition(GroupId(group))
+            .partition(partition)
             .is_ok_and(|partition| partition.status().leadership.leading);
         if !is_led {
             continue;
         }
-        match compare(&cluster, group, Pace::Slow).await.1 {
+        match compare(&cluster, partition, Pace::Slow).await.1 {
             Ok(digests) => {
-                judge(&cluster, group, &digests).await;
+                judge(&cluster, partition, &digests).await;
             }
-            Err(reason) => tracing::info!(group, reason, "replicas not compared"),
+            Err(reason) => tracing::info!(%partition, reason, "replicas not compared"),
         }
     }
 }
 
 /// Returns whether all replicas are equal. Otherwise reports them, and has those replaced that differ from a majority.
-pub(crate) async fn judge(cluster: &Cluster, group: u32, digests: &BTreeMap<u64, String>) -> bool {
+pub(crate) async fn judge(
+    cluster: &Cluster,
+    partition: PartitionId,
+    digests: &BTreeMap<NodeId, String>,
+) -> bool {
     let first = digests.values().next();
     if digests.values().all(|digest| Some(digest) == first) {
         return true;
     }
     metrics::partitions::count_difference();
     let wrong = find_wrong_nodes(digests);
-    tracing::error!(group, ?digests, ?wrong, "the replicas of this partition differ");
-    for node in wrong.into_iter().map(NodeId) {
-        if let Err(error) = cluster.call(node, ReportDamage { group }).await {
-            tracing::error!(group, node = node.0, error, "the wrong replica is not replaced");
+    tracing::error!(%partition, ?digests, ?wrong, "the replicas of this partition differ");
+    for node in wrong {
+        if let Err(error) = cluster.call(node, ReportDamage { partition }).await {
+            tracing::error!(%partition, node = node.0, error, "the wrong replica is not replaced");
         }
     }
     false
 }
 
 /// The nodes whose digest differs from that of a majority. Empty if no majority agrees.
-fn find_wrong_nodes(digests: &BTreeMap<u64, String>) -> Vec<u64> {
+fn find_wrong_nodes(digests: &BTreeMap<NodeId, String>) -> Vec<NodeId> {
     let majority = digests.values().find(|digest| {
         digests.values().filter(|other| other == digest).count() * 2 > digests.len()
     });
@@ -84,17 +88,17 @@ fn find_wrong_nodes(digests: &BTreeMap<u64, String>) -> Vec<u64> {
 /// The digests of all replicas at the same log index, by node.
 pub(crate) async fn compare(
     cluster: &Cluster,
-    group: u32,
+    partition: PartitionId,
     pace: Pace,
-) -> (u64, Result<BTreeMap<u64, String>, String>) {
-    let status = match cluster.replicas().partition(GroupId(group)) {
+) -> (u64, Result<BTreeMap<NodeId, String>, String>) {
+    let status = match cluster.replicas().partition(partition) {
         Ok(partition) => partition.status(),
         Err(error) => return (0, Err(error.to_string())),
     };
-    let nodes: Vec<u64> = status.members.replicas().map(|replica| replica.node().0).collect();
+    let nodes: Vec<NodeId> = status.members.replicas().map(|replica| replica.node()).collect();
     let mut index = status.applied;
     for attempt in 0..ATTEMPTS {
-        let ask = |node| cluster.call(NodeId(node), GetDigest { group, index, pace });
+        let ask = |node| cluster.call(node, GetDigest { partition, index, pace });
         let NodeReplies { replies, missing } = ask_all(nodes.clone(), ask).await;
         if let Some(MissingNode { node, reason }) = missing.first() {
             return (index, Err(format!("node {node}: {reason}")));
@@ -130,8 +134,12 @@ mod tests {
             ("ab", vec![]),
             ("abaac", vec![2, 5]),
         ] {
-            let digests = (1..).zip(digests.chars().map(String::from)).collect();
-            assert_eq!(find_wrong_nodes(&digests), expected, "{digests:?}");
+            let digests = (1..).map(NodeId).zip(digests.chars().map(String::from)).collect();
+            assert_eq!(
+                find_wrong_nodes(&digests),
+                Vec::from_iter(expected.into_iter().map(NodeId)),
+                "{digests:?}"
+            );
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::partition::PartitionHandle;
 use ironhub_cluster::storage::{Area, StateView};
+use ironhub_domain::ids::PartitionId;
 use ring::digest::{Context, SHA256};
 
 use super::comparison::Pace;
@@ -31,15 +31,15 @@ pub(crate) async fn digest_at(
         Ok(Err(_)) => return Err("the node has no replica of this partition".into()),
         Err(_) => return Err(format!("the replica has not applied log index {index}")),
     };
-    let group = partition.group();
-    let digest = tokio::task::spawn_blocking(move || digest(&*view, group, pace));
+    let id = partition.group().partition();
+    let digest = tokio::task::spawn_blocking(move || digest(&*view, id, pace));
     digest.await.map_err(|error| error.to_string())?.map(Ok)
 }
 
 /// SHA-256 of all rows of a partition, with their lengths.
-fn digest(view: &dyn StateView, group: GroupId, pace: Pace) -> Result<String, String> {
-    let from = group.0.to_be_bytes();
-    let to = (group.0 + 1).to_be_bytes();
+fn digest(view: &dyn StateView, partition: PartitionId, pace: Pace) -> Result<String, String> {
+    let from = partition.group().0.to_be_bytes();
+    let to = partition.next().group().0.to_be_bytes();
     let mut digest = Context::new(&SHA256);
     let mut start = Instant::now();
     let mut bytes = 0;

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, VerifiedFiles};
-use ironhub_cluster::{GroupId, NodeId};
 use ironhub_domain::HubError;
 use ironhub_domain::blob::{FileChange, FileId, FileRecord};
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 
 use super::Replicas;
@@ -40,7 +40,7 @@ const SHARDS_PER_PART: u8 = 16;
 /// Opens the files of this node. `ids` are the nodes that it knows at its start.
 pub(crate) fn open(
     config: &Config,
-    ids: Vec<u64>,
+    ids: Vec<NodeId>,
     replicas: Arc<Replicas>,
     neighbors: Arc<Neighbors>,
     status: Arc<ArcSwap<ClusterStatus>>,
@@ -48,7 +48,7 @@ pub(crate) fn open(
     let dir = config.data_dir.clone();
     let free = Box::new(move || Ok(guard::space(&dir)?.free));
     let reserve = guard::disk_levels(config).uploads;
-    let node = replicas.node().0;
+    let node = replicas.node();
     Files::open(
         &config.data_dir,
         (free, reserve),
@@ -77,10 +77,6 @@ pub(crate) async fn verify(cluster: &Cluster, part: u64) -> Result<FileVerificat
     Ok(FileVerification { part, parts: PARTS, nodes: verified.chain(missing).collect() })
 }
 
-fn to_group(device_partition: u16) -> GroupId {
-    GroupId(u32::from(device_partition) + 1)
-}
-
 struct Host {
     replicas: Arc<Replicas>,
     neighbors: Arc<Neighbors>,
@@ -89,21 +85,20 @@ struct Host {
 
 impl Host {
     /// Whether the replica on this node has all records of some moment.
-    fn is_complete(&self, group: GroupId) -> bool {
-        if group.0 > self.replicas.device_partitions() {
+    fn is_complete(&self, partition: PartitionId) -> bool {
+        if !partition.exists(self.replicas.device_partitions()) {
             return false;
         }
-        self.replicas.partition(group).map(|partition| partition.status()).is_ok_and(|status| {
+        self.replicas.partition(partition).map(|partition| partition.status()).is_ok_and(|status| {
             status.applied > 0 && !status.fetching && !status.damaged && status.failure.is_none()
         })
     }
 }
 
 impl FileHost for Host {
-    fn call(&self, node: u64, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+    fn call(&self, node: NodeId, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
         Box::pin(async move {
-            let reply =
-                self.neighbors.peers()?.call_bulk(NodeId(node), FILE_METHOD, request, CALL_TIME);
+            let reply = self.neighbors.peers()?.call_bulk(node, FILE_METHOD, request, CALL_TIME);
             reply.await.map_err(|error| error.to_string())
         })
     }
@@ -113,37 +108,36 @@ impl FileHost for Host {
         let is_growing = known.nodes.len() < NODES_MAX;
         let partitions = self.replicas.statuses();
         !partitions.is_empty()
-            && partitions.iter().all(|(group, status)| {
+            && partitions.iter().all(|(partition, status)| {
                 // A new replica gets its vote when it has nearly all entries.
                 let has_vote =
                     status.replica.is_some_and(|replica| status.members.voters.contains(&replica));
                 let has_all =
                     status.applied > 0 && status::has_caught_up(status) && (has_vote || is_growing);
-                has_all || known.is_lost(*group)
+                has_all || known.is_lost(*partition)
             })
     }
 
-    fn lease_clock(&self, partition: u16) -> Result<Option<UnixMs>, BlobError> {
-        let group = to_group(partition);
-        if !self.is_complete(group) {
+    fn lease_clock(&self, partition: PartitionId) -> Result<Option<UnixMs>, BlobError> {
+        if !self.is_complete(partition) {
             return Ok(None);
         }
-        records::lease_clock(&**self.replicas.store(), group).map_err(of_storage)
+        records::lease_clock(&**self.replicas.store(), partition).map_err(of_storage)
     }
 
     fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError> {
-        records::file(&**self.replicas.store(), to_group(id.partition()), id).map_err(of_storage)
+        records::file(&**self.replicas.store(), id.partition(), id).map_err(of_storage)
     }
 
     fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError> {
         let mut ids = Vec::new();
-        for group in (1..=self.replicas.device_partitions()).map(GroupId) {
+        for partition in PartitionId::devices(self.replicas.device_partitions()) {
             // Most partitions have no container, and a lookup is cheaper than a scan.
-            let has_blobs = records::lease_clock(&**self.replicas.store(), group)
+            let has_blobs = records::lease_clock(&**self.replicas.store(), partition)
                 .is_ok_and(|clock| clock.is_some());
             if has_blobs {
                 ids.extend(
-                    records::file_ids(&**self.replicas.store(), group, shard)
+                    records::file_ids(&**self.replicas.store(), partition, shard)
                         .map_err(of_storage)?,
                 );
             }

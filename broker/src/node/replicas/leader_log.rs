@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ironhub_domain::ids::{NodeId, PartitionId};
+
 use crate::partition::Partition;
 
 /// Changes within this time share a line.
@@ -12,7 +14,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 /// The leader of a partition. The term reveals an election that the same node has won again.
 #[derive(Clone, Copy, PartialEq)]
 struct Leader {
-    node: u64,
+    node: NodeId,
     term: u64,
 }
 
@@ -24,8 +26,9 @@ pub(crate) async fn run(partitions: Vec<Partition>) {
         // The only node of a hub elects itself at each start, which is no news.
         if leaders != known && partitions.iter().any(Partition::has_peers) {
             for (leader, changed) in group_changes(&known, &leaders) {
+                let changed = Vec::from_iter(changed.iter().map(|index| partitions[*index].id()));
                 let leader = leader.map_or("none".to_owned(), |node| node.to_string());
-                tracing::info!(%leader, groups = %format_ranges(&changed), "leadership changed");
+                tracing::info!(%leader, partitions = %format_ranges(&changed), "leadership changed");
             }
         }
         known = leaders;
@@ -35,29 +38,31 @@ pub(crate) async fn run(partitions: Vec<Partition>) {
 
 fn leader(partition: &Partition) -> Option<Leader> {
     let leadership = *partition.leadership().borrow();
-    leadership.leader.map(|node| Leader { node: node.0, term: leadership.term })
+    leadership.leader.map(|node| Leader { node, term: leadership.term })
 }
 
 /// Returns the positions at which the lists differ, grouped by the node that leads now.
 fn group_changes(
     before: &[Option<Leader>],
     after: &[Option<Leader>],
-) -> BTreeMap<Option<u64>, Vec<usize>> {
+) -> BTreeMap<Option<NodeId>, Vec<usize>> {
     let mut changes: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-    for (group, leader) in after.iter().enumerate() {
-        if *leader != before[group] {
-            changes.entry(leader.map(|leader| leader.node)).or_default().push(group);
+    for (index, leader) in after.iter().enumerate() {
+        if *leader != before[index] {
+            changes.entry(leader.map(|leader| leader.node)).or_default().push(index);
         }
     }
     changes
 }
 
-/// Formats ascending numbers as in `0-3,7`.
-fn format_ranges(numbers: &[usize]) -> String {
-    let ranges = numbers.chunk_by(|left, right| left + 1 == *right).map(|range| match range {
-        [first, .., last] => format!("{first}-{last}"),
-        _ => range[0].to_string(),
-    });
+/// Formats ascending partitions as in `system,0-3,7`.
+fn format_ranges(partitions: &[PartitionId]) -> String {
+    let ranges = partitions
+        .chunk_by(|left, right| *left != PartitionId::System && left.next() == *right)
+        .map(|range| match range {
+            [first, .., last] => format!("{first}-{last}"),
+            _ => range[0].to_string(),
+        });
     ranges.collect::<Vec<_>>().join(",")
 }
 
@@ -67,17 +72,18 @@ mod tests {
 
     #[test]
     fn new_leaders_lost_leaders_and_new_terms_are_changes() {
-        let first = Some(Leader { node: 1, term: 2 });
-        let again = Some(Leader { node: 1, term: 3 });
-        let other = Some(Leader { node: 2, term: 3 });
+        let first = Some(Leader { node: NodeId(1), term: 2 });
+        let again = Some(Leader { node: NodeId(1), term: 3 });
+        let other = Some(Leader { node: NodeId(2), term: 3 });
         let before = [first, first, None, first, first, None];
         let after = [first, other, other, again, None, None];
-        let expected = [(None, vec![4]), (Some(1), vec![3]), (Some(2), vec![1, 2])];
+        let expected = [(None, vec![4]), (Some(NodeId(1)), vec![3]), (Some(NodeId(2)), vec![1, 2])];
         assert_eq!(group_changes(&before, &after), BTreeMap::from(expected));
     }
 
     #[test]
     fn consecutive_numbers_become_ranges() {
-        assert_eq!(format_ranges(&[0, 1, 2, 3, 7, 9, 10]), "0-3,7,9-10");
+        let partitions = PartitionId::all(3).chain([3, 7, 9, 10].map(PartitionId::Device));
+        assert_eq!(format_ranges(&Vec::from_iter(partitions)), "system,0-3,7,9-10");
     }
 }

@@ -9,11 +9,12 @@ pub(super) mod placement;
 
 use std::sync::{Arc, OnceLock};
 
+use ironhub_cluster::ReplicaId;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, Node, NodeConfig, Transport};
 use ironhub_cluster::storage::StateStore;
-use ironhub_cluster::{GroupId, NodeId, ReplicaId};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use super::peers::calls::{ChangeReplicas, GetDigest, ReportDamage, TransferLeader};
 use crate::partition::{Partition, PartitionMachine, Watermarks};
@@ -47,10 +48,8 @@ impl Replicas {
         log: Arc<dyn LogStore>,
         transport: impl Transport + 'static,
     ) -> anyhow::Result<Arc<Node<PartitionMachine>>> {
-        let groups = (0..=self.device_partitions).map(GroupId);
-        let machines =
-            groups.map(|group| (group, PartitionMachine::new(group, self.watermarks.clone())));
-        let engine = Node::start(config, log, self.store.clone(), machines.collect(), transport)
+        let machines = PartitionMachine::create_all(self.device_partitions, &self.watermarks);
+        let engine = Node::start(config, log, self.store.clone(), machines, transport)
             .map_err(|error| anyhow::anyhow!("the partitions cannot start: {error}"))?;
         Ok(self.engine.get_or_init(|| Arc::new(engine)).clone())
     }
@@ -79,19 +78,19 @@ impl Replicas {
     /// The partitions, the system partition first. Empty until the engine runs.
     pub(super) fn partitions(&self) -> Vec<Partition> {
         let Some(engine) = self.engine.get() else { return Vec::new() };
-        (0..=self.device_partitions)
-            .map(|group| Partition::new(engine.partition(GroupId(group))))
+        PartitionId::all(self.device_partitions)
+            .map(|partition| Partition::new(engine.partition(partition.group())))
             .collect()
     }
 
     /// A partition of this node.
-    pub(super) fn partition(&self, group: GroupId) -> Result<Partition, HubError> {
-        let engine = self.engine.get().ok_or(HubError::NoLeader { partition: group.0 })?;
-        Ok(Partition::new(engine.partition(group)))
+    pub(super) fn partition(&self, partition: PartitionId) -> Result<Partition, HubError> {
+        let engine = self.engine.get().ok_or(HubError::NoLeader { partition })?;
+        Ok(Partition::new(engine.partition(partition.group())))
     }
 
     pub(super) fn system(&self) -> Result<Partition, HubError> {
-        self.partition(GroupId(0))
+        self.partition(PartitionId::System)
     }
 
     /// Whether another node has a vote in every partition, and can lead.
@@ -103,21 +102,21 @@ impl Replicas {
 
     /// The first partition in which a node has no vote. Ignores partitions whose voters are unknown because their replica here is
     /// missing or damaged.
-    fn partition_without_vote(&self, node: NodeId) -> Option<u32> {
+    fn partition_without_vote(&self, node: NodeId) -> Option<PartitionId> {
         let lacking = self.statuses().into_iter().find(|(_, status)| {
             !status.members.voters.is_empty() && status.members.voter_on(node).is_none()
         });
-        lacking.map(|(group, _)| group)
+        lacking.map(|(partition, _)| partition)
     }
 
     pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {
         let engine = self.engine.get().ok_or("the node is starting")?;
-        digest_at(&engine.partition(GroupId(call.group)), call.index, call.pace).await
+        digest_at(&engine.partition(call.partition.group()), call.index, call.pace).await
     }
 
     /// The replica of this node is wrong. It hands over its leadership, and the leader replaces it.
     pub(super) fn report_damage(&self, call: &ReportDamage) {
-        self.store.damaged_groups().insert(GroupId(call.group));
+        self.store.damaged_groups().insert(call.partition.group());
     }
 
     /// The node that leads the system partition.
@@ -126,26 +125,22 @@ impl Replicas {
     }
 
     /// The state of all partitions on this node.
-    pub(super) fn statuses(&self) -> Vec<(u32, GroupStatus)> {
-        self.partitions()
-            .iter()
-            .map(|partition| (partition.group().0, partition.status()))
-            .collect()
+    pub(super) fn statuses(&self) -> Vec<(PartitionId, GroupStatus)> {
+        self.partitions().iter().map(|partition| (partition.id(), partition.status())).collect()
     }
 
     /// Creates and deletes replicas of this node.
     pub(super) fn change_replicas(&self, changes: &ChangeReplicas) -> Result<(), String> {
         let engine = self.engine.get().ok_or("the node is starting")?;
-        for (group, replica) in &changes.destroy {
+        for (partition, replica) in &changes.destroy {
             engine
-                .destroy(GroupId(*group), ReplicaId(*replica))
+                .destroy(partition.group(), ReplicaId(*replica))
                 .map_err(|error| error.to_string())?;
         }
-        for (group, replica) in &changes.create {
-            let group = GroupId(*group);
-            let machine = PartitionMachine::new(group, self.watermarks.clone());
+        for (partition, replica) in &changes.create {
+            let machine = PartitionMachine::new(partition.group(), self.watermarks.clone());
             engine
-                .create(group, ReplicaId(*replica), machine)
+                .create(partition.group(), ReplicaId(*replica), machine)
                 .map_err(|error| error.to_string())?;
         }
         Ok(())
@@ -159,7 +154,7 @@ impl Replicas {
 
     /// Hands a partition over that this node leads.
     pub(super) fn transfer_leader(&self, call: &TransferLeader) -> Result<(), HubError> {
-        self.partition(GroupId(call.group))?.transfer_leader(NodeId(call.to))
+        self.partition(call.partition)?.transfer_leader(call.to)
     }
 
     /// Lets this node lead in spite of a slow disk, or ends that. Returns false if the engine does not run.

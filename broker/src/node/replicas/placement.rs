@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use ironhub_cluster::ReplicaId;
 use ironhub_cluster::partition::{GroupStatus, MemberChange};
 use ironhub_cluster::placement::{self, Action, NodeReplica, ReplicaState};
-use ironhub_cluster::{GroupId, NodeId, ReplicaId};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::node::cluster::Cluster;
 use crate::node::members::membership::Membership;
@@ -13,17 +14,17 @@ use crate::node::peers::calls::{ChangeReplicas, Report};
 use crate::partition::Partition;
 
 /// The replicas of one partition on the nodes that have started.
-fn replicas(reports: &BTreeMap<u64, Report>, group: u32) -> Vec<NodeReplica> {
+fn replicas(reports: &BTreeMap<NodeId, Report>, partition: PartitionId) -> Vec<NodeReplica> {
     let started = reports.iter().filter(|(_, report)| !report.starting);
     let replicas = started.map(|(node, report)| {
-        let own = report.replicas.iter().find(|replica| replica.group == group);
+        let own = report.replicas.iter().find(|replica| replica.partition == partition);
         let replica = own.map(|own| ReplicaState {
             id: ReplicaId(own.replica),
             is_empty: own.empty,
             is_damaged: own.damaged,
             is_partly_damaged: own.partly_damaged,
         });
-        NodeReplica { node: NodeId(*node), replica }
+        NodeReplica { node: *node, replica }
     });
     replicas.collect()
 }
@@ -33,34 +34,31 @@ fn replicas(reports: &BTreeMap<u64, Report>, group: u32) -> Vec<NodeReplica> {
 pub(crate) async fn reconcile(
     cluster: &Cluster,
     membership: &Membership,
-    reports: &BTreeMap<u64, Report>,
-    statuses: &[(u32, GroupStatus)],
+    reports: &BTreeMap<NodeId, Report>,
+    statuses: &[(PartitionId, GroupStatus)],
 ) -> Result<(), HubError> {
     let leads_system = statuses.first().is_some_and(|(_, system)| system.leadership.leading);
-    let wanted: Vec<NodeId> = membership.nodes.keys().copied().map(NodeId).collect();
+    let wanted: Vec<NodeId> = membership.nodes.keys().copied().collect();
     let mut orders: BTreeMap<NodeId, ChangeReplicas> = BTreeMap::new();
     let mut new = Vec::new();
-    for (group, status) in statuses {
-        let replicas = replicas(reports, *group);
+    for (partition, status) in statuses {
+        let replicas = replicas(reports, *partition);
         if leads_system {
             let missing = replicas.iter().filter(|node| node.replica.is_none());
-            new.extend(missing.map(|missing| (missing.node, *group)));
+            new.extend(missing.map(|missing| (missing.node, *partition)));
         }
         for action in placement::reconcile(status, &wanted, &replicas) {
             match action {
                 Action::Create(_) => {}
                 Action::Destroy(replica) => {
-                    orders.entry(replica.node()).or_default().destroy(*group, replica);
+                    orders.entry(replica.node()).or_default().destroy(*partition, replica);
                 }
                 Action::ChangeMembers(changes) => {
-                    tracing::info!(group, ?changes, "changing the replicas of a partition");
-                    actix_rt::spawn(change(
-                        cluster.replicas().partition(GroupId(*group))?,
-                        changes,
-                    ));
+                    tracing::info!(%partition, ?changes, "changing the replicas of a partition");
+                    actix_rt::spawn(change(cluster.replicas().partition(*partition)?, changes));
                 }
                 Action::TransferLeader(to) => {
-                    cluster.replicas().partition(GroupId(*group))?.transfer_leader(to)?;
+                    cluster.replicas().partition(*partition)?.transfer_leader(to)?;
                 }
             }
         }
@@ -75,8 +73,8 @@ pub(crate) async fn reconcile(
                 Ok(true)
             })
             .await?;
-        for (node, group) in new {
-            orders.entry(node).or_default().create(group, ReplicaId::new(node, serial));
+        for (node, partition) in new {
+            orders.entry(node).or_default().create(partition, ReplicaId::new(node, serial));
         }
     }
     for (node, order) in orders {
@@ -89,6 +87,6 @@ pub(crate) async fn reconcile(
 
 async fn change(partition: Partition, changes: Vec<MemberChange>) {
     if let Err(error) = partition.change_membership(changes).await {
-        tracing::info!(group = partition.group().0, %error, "replicas not changed yet");
+        tracing::info!(partition = %partition.id(), %error, "replicas not changed yet");
     }
 }

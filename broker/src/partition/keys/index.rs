@@ -1,24 +1,23 @@
 //! Keys of the secondary indexes: name, zero byte, value, zero byte, device id, zero byte, and module id for modules.
 //! The records are empty. Names and ids contain no zero bytes, and values are truncated before their first one.
 
-use ironhub_cluster::GroupId;
-use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::ids::{IdentityId, ModuleId, PartitionId};
 
 use super::{KeyRange, key, split_identity};
 
 const INDEX: u8 = 0x60;
 
-fn start(group: GroupId, name: &str, value: &[u8]) -> Vec<u8> {
-    key(group, INDEX, &[name.as_bytes(), &[0], value, &[0]].concat())
+fn start(partition: PartitionId, name: &str, value: &[u8]) -> Vec<u8> {
+    key(partition, INDEX, &[name.as_bytes(), &[0], value, &[0]].concat())
 }
 
 pub(in crate::partition) fn entry(
-    group: GroupId,
+    partition: PartitionId,
     name: &str,
     value: &[u8],
     identity: &IdentityId,
 ) -> Vec<u8> {
-    let mut key = start(group, name, value);
+    let mut key = start(partition, name, value);
     key.extend_from_slice(identity.device.as_str().as_bytes());
     key.push(0);
     key.extend_from_slice(identity.module.as_ref().map_or("", ModuleId::as_str).as_bytes());
@@ -27,15 +26,15 @@ pub(in crate::partition) fn entry(
 
 /// The key range of the entries of one value, after `after` if it is given.
 pub(in crate::partition) fn of_value(
-    group: GroupId,
+    partition: PartitionId,
     name: &str,
     value: &[u8],
     after: Option<&IdentityId>,
 ) -> KeyRange {
-    let mut to = start(group, name, value);
+    let mut to = start(partition, name, value);
     let from = match after {
         Some(identity) => {
-            let mut from = entry(group, name, value, identity);
+            let mut from = entry(partition, name, value, identity);
             from.push(0);
             from
         }
@@ -46,9 +45,9 @@ pub(in crate::partition) fn of_value(
 }
 
 /// The key range of all entries of an index.
-pub(in crate::partition) fn of_name(group: GroupId, name: &str) -> KeyRange {
-    let from = key(group, INDEX, &[name.as_bytes(), &[0]].concat());
-    (from, key(group, INDEX, &[name.as_bytes(), &[1]].concat()))
+pub(in crate::partition) fn of_name(partition: PartitionId, name: &str) -> KeyRange {
+    let from = key(partition, INDEX, &[name.as_bytes(), &[0]].concat());
+    (from, key(partition, INDEX, &[name.as_bytes(), &[1]].concat()))
 }
 
 /// Returns the value from the key of an entry, and whether the entry belongs to a device and not to a module.
@@ -60,11 +59,11 @@ pub(in crate::partition) fn value_in<'k>(name: &str, key: &'k [u8]) -> Option<(&
 
 /// Returns the identity from the key of an entry, or `None` if the entry does not have this value.
 pub(in crate::partition) fn identity(
-    group: GroupId,
+    partition: PartitionId,
     name: &str,
     value: &[u8],
     key: &[u8],
 ) -> Option<IdentityId> {
-    let rest = key.strip_prefix(start(group, name, value).as_slice())?;
+    let rest = key.strip_prefix(start(partition, name, value).as_slice())?;
     split_identity(rest)
 }

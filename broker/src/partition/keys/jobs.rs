@@ -2,8 +2,7 @@
 //! of each job. Ids contain no zero bytes.
 
 use ironhub_api::records::JobRow;
-use ironhub_cluster::GroupId;
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::job::{JobId, JobStatistics};
 
 use super::{Key, KeyRange, all_of, key, split_identity};
@@ -11,13 +10,17 @@ use super::{Key, KeyRange, all_of, key, split_identity};
 const ROW: u8 = 0x50;
 const COUNTS: u8 = 0x51;
 
-fn start(group: GroupId, job: &JobId, end: u8) -> Vec<u8> {
-    key(group, ROW, &[job.as_str().as_bytes(), &[end]].concat())
+fn start(partition: PartitionId, job: &JobId, end: u8) -> Vec<u8> {
+    key(partition, ROW, &[job.as_str().as_bytes(), &[end]].concat())
 }
 
 /// The result of a job for one identity.
-pub(in crate::partition) fn row(group: GroupId, job: &JobId, identity: &IdentityId) -> Key<JobRow> {
-    let mut key = start(group, job, 0);
+pub(in crate::partition) fn row(
+    partition: PartitionId,
+    job: &JobId,
+    identity: &IdentityId,
+) -> Key<JobRow> {
+    let mut key = start(partition, job, 0);
     key.extend_from_slice(identity.device.as_str().as_bytes());
     key.push(0);
     key.extend_from_slice(identity.module.as_ref().map_or("", ModuleId::as_str).as_bytes());
@@ -26,35 +29,35 @@ pub(in crate::partition) fn row(group: GroupId, job: &JobId, identity: &Identity
 
 /// The key range of the results of a job after `after`.
 pub(in crate::partition) fn rows(
-    group: GroupId,
+    partition: PartitionId,
     job: &JobId,
     after: Option<&IdentityId>,
 ) -> KeyRange {
-    let from =
-        after.map_or_else(|| start(group, job, 0), |after| row(group, job, after).successor());
-    (from, start(group, job, 1))
+    let from = after
+        .map_or_else(|| start(partition, job, 0), |after| row(partition, job, after).successor());
+    (from, start(partition, job, 1))
 }
 
 /// The key range of the results of all jobs after `after`.
 pub(in crate::partition) fn all_rows(
-    group: GroupId,
+    partition: PartitionId,
     after: Option<(&JobId, &IdentityId)>,
 ) -> KeyRange {
-    let (first, end) = all_of(group, ROW);
-    (after.map_or(first, |(job, identity)| row(group, job, identity).successor()), end)
+    let (first, end) = all_of(partition, ROW);
+    (after.map_or(first, |(job, identity)| row(partition, job, identity).successor()), end)
 }
 
 /// The key range of the results of a job for a device and its modules. If `after` is given, which is one of them, the
 /// range starts after it.
 pub(in crate::partition) fn rows_of_device(
-    group: GroupId,
+    partition: PartitionId,
     job: &JobId,
     device: &DeviceId,
     after: Option<&IdentityId>,
 ) -> KeyRange {
-    let mut to = row(group, job, &device.clone().into()).bytes;
+    let mut to = row(partition, job, &device.clone().into()).bytes;
     let from = match after {
-        Some(after) => rows(group, job, Some(after)).0,
+        Some(after) => rows(partition, job, Some(after)).0,
         None => to.clone(),
     };
     // Ids are ASCII.
@@ -71,14 +74,14 @@ pub(in crate::partition) fn of_row(key: &[u8]) -> Option<(JobId, IdentityId)> {
 }
 
 /// The counters of a job.
-pub(in crate::partition) fn counts(group: GroupId, job: &JobId) -> Key<JobStatistics> {
-    Key::new(key(group, COUNTS, job.as_str().as_bytes()))
+pub(in crate::partition) fn counts(partition: PartitionId, job: &JobId) -> Key<JobStatistics> {
+    Key::new(key(partition, COUNTS, job.as_str().as_bytes()))
 }
 
 /// The key range of the counters of all jobs after `after`.
-pub(in crate::partition) fn all_counts(group: GroupId, after: Option<&JobId>) -> KeyRange {
-    let (first, end) = all_of(group, COUNTS);
-    (after.map_or(first, |after| counts(group, after).successor()), end)
+pub(in crate::partition) fn all_counts(partition: PartitionId, after: Option<&JobId>) -> KeyRange {
+    let (first, end) = all_of(partition, COUNTS);
+    (after.map_or(first, |after| counts(partition, after).successor()), end)
 }
 
 /// Returns the job from a key of [`counts`].
@@ -92,7 +95,7 @@ mod tests {
 
     #[test]
     fn result_keys_are_sorted_by_job_and_identity_and_contain_both() {
-        let group = GroupId(3);
+        let partition = PartitionId::Device(2);
         let job = |id: &str| JobId::new(id).unwrap();
         let device = |id: &str| IdentityId::device(DeviceId::new(id).unwrap());
         let module = |id: &str, module: &str| {
@@ -107,21 +110,25 @@ mod tests {
             (job("b"), device("a")),
         ];
         let keys: Vec<_> =
-            rows_of.iter().map(|(job, identity)| row(group, job, identity).bytes).collect();
+            rows_of.iter().map(|(job, identity)| row(partition, job, identity).bytes).collect();
         assert!(keys.is_sorted());
         for (n, (job, identity)) in rows_of.iter().enumerate() {
             assert_eq!(of_row(&keys[n]), Some((job.clone(), identity.clone())));
             for (m, other) in keys.iter().enumerate() {
                 let inside = |(from, to): KeyRange| (from..to).contains(other);
                 let same = rows_of[m].0 == *job;
-                assert_eq!(inside(rows(group, job, None)), same, "{n} {m}");
-                assert_eq!(inside(rows(group, job, Some(identity))), same && m > n, "{n} {m}");
+                assert_eq!(inside(rows(partition, job, None)), same, "{n} {m}");
+                assert_eq!(inside(rows(partition, job, Some(identity))), same && m > n, "{n} {m}");
                 let device = &identity.device;
                 let of_device = same && rows_of[m].1.device == *device;
-                assert_eq!(inside(rows_of_device(group, job, device, None)), of_device, "{n} {m}");
-                let behind = rows_of_device(group, job, device, Some(identity));
+                assert_eq!(
+                    inside(rows_of_device(partition, job, device, None)),
+                    of_device,
+                    "{n} {m}"
+                );
+                let behind = rows_of_device(partition, job, device, Some(identity));
                 assert_eq!(inside(behind), of_device && m > n, "{n} {m}");
-                assert_eq!(inside(all_rows(group, Some((job, identity)))), m > n, "{n} {m}");
+                assert_eq!(inside(all_rows(partition, Some((job, identity)))), m > n, "{n} {m}");
             }
         }
         assert_eq!(of_row(b"short"), None);

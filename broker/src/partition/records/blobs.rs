@@ -3,11 +3,11 @@
 use std::ops::ControlFlow;
 
 use ironhub_api::records::Record;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::blob::{
     Blob, Container, ContainerId, Content, FileId, FileRecord, StagedBlock, Staging,
 };
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::UnixMs;
 
 use crate::partition::keys::{KeyRange, blobs as keys};
@@ -17,60 +17,63 @@ use crate::partition::record_source::{RecordSource, damage_error, decode};
 const READS_MAX: usize = 100;
 
 /// The latest time of the lease clock that a partition has stored.
-pub fn lease_clock(store: &dyn StateStore, group: GroupId) -> Result<Option<UnixMs>, StorageError> {
-    store.read(&keys::lease_clock(group))
+pub fn lease_clock(
+    store: &dyn StateStore,
+    partition: PartitionId,
+) -> Result<Option<UnixMs>, StorageError> {
+    store.read(&keys::lease_clock(partition))
 }
 
 /// Returns a container of blobs.
 pub fn blob_container(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     name: &str,
 ) -> Result<Option<Container>, StorageError> {
-    store.read(&keys::container(group, name))
+    store.read(&keys::container(partition, name))
 }
 
 /// Returns the containers of blobs in a partition, in the order of their names.
 pub fn blob_containers(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
 ) -> Result<Vec<Container>, StorageError> {
-    store.read_all(&keys::containers(group))
+    store.read_all(&keys::containers(partition))
 }
 
 /// Returns the deleted containers of a partition that may still have blobs.
 pub fn deleted_blob_containers(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
 ) -> Result<Vec<ContainerId>, StorageError> {
-    let range = keys::deleted_containers(group);
+    let range = keys::deleted_containers(partition);
     store.list(&range, usize::MAX, |key, _| Ok(keys::deleted_container_id(key)))
 }
 
 /// Returns a blob without its content.
 pub fn blob(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     container: &ContainerId,
     name: &str,
 ) -> Result<Option<Blob>, StorageError> {
-    store.read(&keys::blob(group, container, name))
+    store.read(&keys::blob(partition, container, name))
 }
 
 /// Returns a blob with its content.
 pub fn blob_with_content(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     container: &ContainerId,
     name: &str,
 ) -> Result<Option<(Blob, Content)>, StorageError> {
     for _ in 0..READS_MAX {
-        let Some(blob) = blob(store, group, container, name)? else { return Ok(None) };
+        let Some(blob) = blob(store, partition, container, name)? else { return Ok(None) };
         if blob.bytes == 0 && blob.is_small() {
             return Ok(Some((blob, Content::default())));
         }
         // Otherwise the blob was replaced or deleted between the two reads.
-        if let Some(stored) = store.read(&keys::content(group, container, name))?
+        if let Some(stored) = store.read(&keys::content(partition, container, name))?
             && stored.tag == blob.content_tag
         {
             let content = Content { inline: stored.content, segments: stored.segments };
@@ -84,23 +87,23 @@ pub fn blob_with_content(
 /// `Break`.
 pub fn visit_blobs(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     container: &ContainerId,
     from: &str,
     visit: &mut dyn FnMut(&str, Blob) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    visit_names(store, &keys::blobs(group, container, from), container, visit)
+    visit_names(store, &keys::blobs(partition, container, from), container, visit)
 }
 
 /// Like [`visit_blobs`], for the names that have uncommitted blocks.
 pub fn visit_stagings(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     container: &ContainerId,
     from: &str,
     visit: &mut dyn FnMut(&str, Staging) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    visit_names(store, &keys::stagings(group, container, from), container, visit)
+    visit_names(store, &keys::stagings(partition, container, from), container, visit)
 }
 
 fn visit_names<R: Record>(
@@ -119,38 +122,38 @@ fn visit_names<R: Record>(
 /// Returns an uncommitted block.
 pub fn staged_block(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     container: &ContainerId,
     name: &str,
     id: &[u8],
 ) -> Result<Option<StagedBlock>, StorageError> {
-    store.read(&keys::block(group, container, name, id))
+    store.read(&keys::block(partition, container, name, id))
 }
 
 /// Returns the uncommitted blocks of a blob, in the order of their ids.
 pub fn staged_blocks(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     container: &ContainerId,
     name: &str,
 ) -> Result<Vec<StagedBlock>, StorageError> {
-    store.read_all(&keys::blocks(group, container, name))
+    store.read_all(&keys::blocks(partition, container, name))
 }
 
 /// Returns the record of a file.
 pub fn file(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     id: FileId,
 ) -> Result<Option<FileRecord>, StorageError> {
-    store.read(&keys::file(group, id))
+    store.read(&keys::file(partition, id))
 }
 
 /// Returns the files of a [shard](FileId::shard) in a partition.
 pub fn file_ids(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     shard: u8,
 ) -> Result<Vec<FileId>, StorageError> {
-    store.list(&keys::files(group, shard), usize::MAX, |key, _| Ok(keys::file_id(key)))
+    store.list(&keys::files(partition, shard), usize::MAX, |key, _| Ok(keys::file_id(key)))
 }

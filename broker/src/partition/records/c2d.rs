@@ -2,11 +2,10 @@
 
 use std::ops::ControlFlow;
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::StoredSession;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::time::RunningMs;
 use ironhub_domain::upload::UploadTicket;
@@ -17,34 +16,34 @@ use crate::partition::record_source::{RecordSource, damage_error, decode};
 /// Returns the index of an identity's queue. It is empty if the queue never contained a message.
 pub fn c2d_queue(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     identity: &IdentityId,
 ) -> Result<Queue, StorageError> {
-    Ok(store.read(&keys::queue(group, identity))?.unwrap_or_default())
+    Ok(store.read(&keys::queue(partition, identity))?.unwrap_or_default())
 }
 
 /// Returns a message of a queue.
 pub fn c2d_message(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     identity: &IdentityId,
     sequence: u64,
 ) -> Result<Option<C2dMessage>, StorageError> {
-    store.read(&keys::message(group, identity, sequence))
+    store.read(&keys::message(partition, identity, sequence))
 }
 
 /// Returns up to `max` queues with an expired lock or message, the most overdue first. Continues after the queue `last`, and
 /// replaces it: some queues stay due, and must not hold back the others. After the end, it is `None`.
 pub fn c2d_due(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     now: RunningMs,
     last: &mut Option<(RunningMs, IdentityId)>,
     max: usize,
 ) -> Result<Vec<IdentityId>, StorageError> {
-    let (mut from, to) = keys::due_until(group, now);
+    let (mut from, to) = keys::due_until(partition, now);
     if let Some((at, identity)) = last {
-        from = keys::due(group, *at, identity);
+        from = keys::due(partition, *at, identity);
         from.push(0);
     }
     let found = if from < to { list_due(store, &(from, to), max)? } else { Vec::new() };
@@ -55,15 +54,20 @@ pub fn c2d_due(
 /// Returns the time at which the next queue of the partition is due, or `None` if there are no messages.
 pub fn next_c2d_due(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
 ) -> Result<Option<RunningMs>, StorageError> {
-    Ok(list_due(store, &keys::due_until(group, RunningMs(u64::MAX)), 1)?.first().map(|(at, _)| *at))
+    Ok(list_due(store, &keys::due_until(partition, RunningMs(u64::MAX)), 1)?
+        .first()
+        .map(|(at, _)| *at))
 }
 
 /// Returns the number of messages in all queues of the partition. Reads the index of each queue.
-pub fn count_c2d_queued(store: &dyn StateStore, group: GroupId) -> Result<u64, StorageError> {
+pub fn count_c2d_queued(
+    store: &dyn StateStore,
+    partition: PartitionId,
+) -> Result<u64, StorageError> {
     let mut count = 0;
-    store.try_scan(&keys::queues(group), |_, value| {
+    store.try_scan(&keys::queues(partition), |_, value| {
         count += decode::<Queue>(value)?.entries.len() as u64;
         Ok(ControlFlow::Continue(()))
     })?;
@@ -84,31 +88,31 @@ fn list_due(
 /// Returns the stored MQTT session of an identity.
 pub fn session(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     identity: &IdentityId,
 ) -> Result<Option<StoredSession>, StorageError> {
-    store.read(&keys::session(group, identity))
+    store.read(&keys::session(partition, identity))
 }
 
 /// Returns the open uploads of a device, the oldest first. Some of them may have expired.
 pub fn uploads(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     device: &DeviceId,
 ) -> Result<Vec<UploadTicket>, StorageError> {
-    Ok(store.read(&keys::uploads(group, device))?.unwrap_or_default())
+    Ok(store.read(&keys::uploads(partition, device))?.unwrap_or_default())
 }
 
 /// Returns up to `max` notices with their sequence numbers, starting at `from_sequence`.
 pub fn notices(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     kind: NoticeKind,
     from_sequence: u64,
     max: usize,
 ) -> Result<Vec<(u64, Notice)>, StorageError> {
-    let counters = store.read(&keys::notice_counters(group, kind))?.unwrap_or_default();
-    let range = keys::notices(group, kind, from_sequence.max(counters.first)..u64::MAX);
+    let counters = store.read(&keys::notice_counters(partition, kind))?.unwrap_or_default();
+    let range = keys::notices(partition, kind, from_sequence.max(counters.first)..u64::MAX);
     store.list(&range, max, |key, value| {
         let sequence =
             keys::sequence_of(key).ok_or_else(|| damage_error("key of a notice", "too short"))?;

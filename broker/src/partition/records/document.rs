@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Stream;
 
 use super::SYSTEM;
@@ -23,32 +23,34 @@ pub fn document(
 /// Returns a document of any partition.
 pub fn document_in(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     kind: DocumentKind,
     id: &str,
 ) -> Result<Option<Document>, StorageError> {
-    store.read(&keys::document(group, kind, id))
+    store.read(&keys::document(partition, kind, id))
 }
 
 /// Visits the documents of a kind after the id `after`, in the order of their ids, until `visit` returns `Break`.
 pub fn visit_documents(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     kind: DocumentKind,
     after: Option<&str>,
     mut visit: impl FnMut(Document) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    store.try_scan(&keys::documents_after(group, kind, after), |_, value| Ok(visit(decode(value)?)))
+    store.try_scan(&keys::documents_after(partition, kind, after), |_, value| {
+        Ok(visit(decode(value)?))
+    })
 }
 
 /// Returns the number of documents of a partitioned kind in one partition: those with a label, or all if it is empty.
 pub fn count_documents(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     kind: DocumentKind,
     label: &str,
 ) -> Result<u64, StorageError> {
-    Ok(store.read(&keys::document_count(group, kind, label))?.unwrap_or(0))
+    Ok(store.read(&keys::document_count(partition, kind, label))?.unwrap_or(0))
 }
 
 /// Returns all documents of a kind, in the order of their ids. There are at most [`DocumentKind::max`].
@@ -60,6 +62,10 @@ pub fn documents(
 }
 
 /// The sequence number of the first event that was not delivered to its endpoint yet.
-pub fn cursor(store: &dyn StateStore, group: GroupId, stream: Stream) -> Result<u64, StorageError> {
-    Ok(store.read(&keys::cursor(group, stream))?.map_or(0, |cursor| cursor.sequence))
+pub fn cursor(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    stream: Stream,
+) -> Result<u64, StorageError> {
+    Ok(store.read(&keys::cursor(partition, stream))?.map_or(0, |cursor| cursor.sequence))
 }

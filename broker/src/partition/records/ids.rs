@@ -6,13 +6,12 @@
 
 use std::ops::ControlFlow;
 
-use ironhub_cluster::GroupId;
 use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{IdSpace, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 
 use super::{documents, modules};
 use crate::partition::keys;
@@ -35,9 +34,9 @@ impl RegisteredIds for AppliedIds<'_> {
         let found = match space {
             IdSpace::Devices => self.has_other_device(text, except),
             IdSpace::Modules(device) => {
-                let group = partition_of(device.as_bytes(), self.partitions) + 1;
+                let partition = partition_of(device.as_bytes(), self.partitions);
                 let Ok(device) = DeviceId::new(device) else { return Ok(false) };
-                modules(self.store, GroupId(group), &device).map(|modules| {
+                modules(self.store, partition, &device).map(|modules| {
                     modules.iter().any(|module| is_other(module.id.as_str(), text, except))
                 })
             }
@@ -58,14 +57,14 @@ fn is_other(id: &str, text: &str, except: &str) -> bool {
 impl AppliedIds<'_> {
     /// Ids that differ only in letter case can be in different partitions.
     fn has_other_device(&self, text: &str, except: &str) -> Result<bool, StorageError> {
-        for group in 1..=self.partitions {
+        for partition in PartitionId::devices(self.partitions) {
             let mut next = next_spelling(text, b"");
             for reads in 0.. {
                 let Some(spelling) = next else { break };
                 if reads == READS_MAX {
                     return Ok(true);
                 }
-                let Some(mut id) = self.first_device(GroupId(group), &spelling)? else { break };
+                let Some(mut id) = self.first_device(partition, &spelling)? else { break };
                 if id.eq_ignore_ascii_case(text.as_bytes()) {
                     if id != except.as_bytes() {
                         return Ok(true);
@@ -79,8 +78,12 @@ impl AppliedIds<'_> {
     }
 
     /// Returns the first id of a partition that is not lower than `from`.
-    fn first_device(&self, group: GroupId, from: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let (start, end) = keys::devices_after(group, None);
+    fn first_device(
+        &self,
+        partition: PartitionId,
+        from: &[u8],
+    ) -> Result<Option<Vec<u8>>, StorageError> {
+        let (start, end) = keys::devices_after(partition, None);
         let first = [&start, from].concat();
         let mut found = None;
         self.store.scan(Area::Records, &first, &end, &mut |key, _| {

@@ -3,10 +3,9 @@
 use std::ops::ControlFlow;
 
 use ironhub_api::records::Record;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
 use ironhub_domain::device::Presence;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::twin::Twin;
 
 use crate::partition::keys::{self, Key};
@@ -20,21 +19,21 @@ const PASSED_MAX: usize = 32;
 /// The rows must be sorted by identity. Only one twin is in memory at a time.
 pub fn visit_with_twins<T>(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     rows: Vec<(IdentityId, T)>,
     visit: &mut dyn FnMut(T, Option<Twin>) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    merge_join(store, rows, &|identity| keys::twin(group, identity), visit)
+    merge_join(store, rows, &|identity| keys::twin(partition, identity), visit)
 }
 
 /// Like [`visit_with_twins`], but with the presence of each identity, if there is a record.
 pub fn visit_with_presences<T>(
     store: &dyn StateStore,
-    group: GroupId,
+    partition: PartitionId,
     rows: Vec<(IdentityId, T)>,
     visit: &mut dyn FnMut(T, Option<Presence>) -> ControlFlow<()>,
 ) -> Result<(), StorageError> {
-    merge_join(store, rows, &|identity| keys::presence(group, identity), visit)
+    merge_join(store, rows, &|identity| keys::presence(partition, identity), visit)
 }
 
 fn merge_join<T, R: Record>(
@@ -107,7 +106,7 @@ mod tests {
 
     use super::*;
 
-    const GROUP: GroupId = GroupId(2);
+    const PARTITION: PartitionId = PartitionId::Device(1);
 
     fn id(name: &str) -> IdentityId {
         let (device, module) = name.split_once('/').map_or((name, None), |(d, m)| (d, Some(m)));
@@ -120,12 +119,12 @@ mod tests {
         let store = MemoryStore::new();
         let put = |name: &String| {
             let twin = Twin { version: name.len() as u64, ..Twin::new(UnixMs(1)) };
-            Change::Put(Area::Records, keys::twin(GROUP, &id(name)).bytes, twin.encode())
+            Change::Put(Area::Records, keys::twin(PARTITION, &id(name)).bytes, twin.encode())
         };
         store.write(&stored.iter().map(put).collect::<Vec<_>>()).unwrap();
         let mut visited = Vec::new();
         let rows = wanted.iter().map(|name| (id(name), *name)).collect();
-        visit_with_twins(&store, GROUP, rows, &mut |name, twin| {
+        visit_with_twins(&store, PARTITION, rows, &mut |name, twin| {
             visited.push((name, twin.map(|twin| twin.version)));
             if visited.len() < max { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })
@@ -160,11 +159,11 @@ mod tests {
     #[test]
     fn a_damaged_record_is_an_error() {
         let store = MemoryStore::new();
-        let change = Change::Put(Area::Records, keys::twin(GROUP, &id("b")).bytes, vec![0xff]);
+        let change = Change::Put(Area::Records, keys::twin(PARTITION, &id("b")).bytes, vec![0xff]);
         store.write(&[change]).unwrap();
         let rows = vec![(id("a"), ()), (id("b"), ()), (id("c"), ())];
         let mut count = 0;
-        let visited = visit_with_twins(&store, GROUP, rows, &mut |(), _| {
+        let visited = visit_with_twins(&store, PARTITION, rows, &mut |(), _| {
             count += 1;
             ControlFlow::Continue(())
         });

@@ -13,10 +13,11 @@ use ironhub_domain::blob::{
     ContainerId, Content, ContentSource, FileId, HeaderChange, NewContent, Segment, StagedBlock,
     Stamp,
 };
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 
-use super::{GROUP, Rig};
+use super::{PARTITION, Rig};
 use crate::partition::{commands, records};
 
 fn id(number: u32) -> ContainerId {
@@ -63,7 +64,7 @@ fn replace(content: ContentSource) -> BlobChange {
 }
 
 fn segment(shard: u8) -> Segment {
-    let file = FileId::new(u64::from(shard) << 56, 0, UnixMs(5000), 0);
+    let file = FileId::new(u64::from(shard) << 56, PartitionId::Device(0), UnixMs(5000), 0);
     Segment { file, bytes: 3, block: vec![shard; 64].into(), is_superseded: false }
 }
 
@@ -74,7 +75,7 @@ fn stage(shard: u8) -> BlobChange {
 
 fn names(rig: &Rig, number: u32, from: &str) -> Vec<String> {
     let mut names = Vec::new();
-    records::visit_blobs(&*rig.store, GROUP, &id(number), from, &mut |name, _| {
+    records::visit_blobs(&*rig.store, PARTITION, &id(number), from, &mut |name, _| {
         names.push(name.to_owned());
         ControlFlow::Continue(())
     })
@@ -142,7 +143,7 @@ fn blobs_are_listed_in_order_and_read_with_their_content() {
     assert_eq!(names(&rig, 1, ""), ["a", "a/2", "b", "é"]);
     assert_eq!(names(&rig, 1, "a/"), ["a/2", "b", "é"]);
     let read = |rig: &Rig, name: &str| {
-        records::blob_with_content(&*rig.store, GROUP, &id(1), name).unwrap()
+        records::blob_with_content(&*rig.store, PARTITION, &id(1), name).unwrap()
     };
     let (blob, content) = read(&rig, "a").unwrap();
     assert_eq!(
@@ -153,7 +154,7 @@ fn blobs_are_listed_in_order_and_read_with_their_content() {
     assert_eq!(read(&rig, "a").unwrap().1, Content::default());
     apply(&mut rig, 1, change("a", BlobChange::Delete(Conditions::default()))).unwrap();
     assert_eq!(read(&rig, "a"), None);
-    let clock = records::lease_clock(&*rig.store, GROUP).unwrap();
+    let clock = records::lease_clock(&*rig.store, PARTITION).unwrap();
     assert_eq!(clock, Some(UnixMs(5000)));
 }
 
@@ -172,18 +173,21 @@ fn a_deleted_container_is_cleared_and_leaves_no_records() {
     apply(&mut rig, 1, change("1", stage(1))).unwrap();
     apply(&mut rig, 1, change("10 uncommitted", stage(255))).unwrap();
     for shard in [0, 1, 255] {
-        assert_eq!(records::file_ids(&*rig.store, GROUP, shard).unwrap(), [segment(shard).file]);
+        assert_eq!(
+            records::file_ids(&*rig.store, PARTITION, shard).unwrap(),
+            [segment(shard).file]
+        );
     }
-    assert_eq!(records::staged_blocks(&*rig.store, GROUP, &id(1), "1").unwrap().len(), 1);
+    assert_eq!(records::staged_blocks(&*rig.store, PARTITION, &id(1), "1").unwrap().len(), 1);
     apply(&mut rig, 1, BlobAction::Delete(Conditions::default())).unwrap();
     // The new container has none of the old blobs, and keeps its own.
     apply(&mut rig, 2, create()).unwrap();
     apply(&mut rig, 2, change("new", write("\"e1\"", "one"))).unwrap();
     assert_eq!(names(&rig, 2, ""), ["new"]);
-    assert_eq!(records::deleted_blob_containers(&*rig.store, GROUP).unwrap(), [id(1)]);
+    assert_eq!(records::deleted_blob_containers(&*rig.store, PARTITION).unwrap(), [id(1)]);
     assert_eq!(apply(&mut rig, 1, BlobAction::Clear), Ok(BlobOutcome::Remaining));
     assert_eq!(apply(&mut rig, 1, BlobAction::Clear), Ok(BlobOutcome::Deleted));
-    assert_eq!(records::deleted_blob_containers(&*rig.store, GROUP).unwrap(), []);
+    assert_eq!(records::deleted_blob_containers(&*rig.store, PARTITION).unwrap(), []);
     assert_eq!(names(&rig, 2, ""), ["new"]);
     apply(&mut rig, 2, BlobAction::Delete(Conditions::default())).unwrap();
     apply(&mut rig, 2, BlobAction::Clear).unwrap();

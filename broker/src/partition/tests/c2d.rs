@@ -88,7 +88,7 @@ fn locked(outcome: &Outcome) -> Vec<C2dMessage> {
 }
 
 fn due(rig: &Rig, now: u64) -> Vec<String> {
-    let due = records::c2d_due(&*rig.store, GROUP, RunningMs(now), &mut None, 10).unwrap();
+    let due = records::c2d_due(&*rig.store, PARTITION, RunningMs(now), &mut None, 10).unwrap();
     due.iter().map(ToString::to_string).collect()
 }
 
@@ -120,19 +120,21 @@ fn a_message_is_stored_until_it_is_settled() {
         assert_eq!(outcomes[6], Outcome::Affected(1));
         assert_eq!(locked(&outcomes[7]), [message("b")]);
         assert_eq!(outcomes[8], Outcome::Affected(1));
-        let queue = records::c2d_queue(&*rig.store, GROUP, &identity("d")).unwrap();
+        let queue = records::c2d_queue(&*rig.store, PARTITION, &identity("d")).unwrap();
         assert_eq!((queue.next_sequence, queue.entries.len()), (3, 0));
         for sequence in 0..4 {
-            let stored = records::c2d_message(&*rig.store, GROUP, &identity("d"), sequence);
+            let stored = records::c2d_message(&*rig.store, PARTITION, &identity("d"), sequence);
             assert_eq!(stored.unwrap(), None);
         }
-        let notices = records::notices(&*rig.store, GROUP, NoticeKind::Feedback, 0, 10).unwrap();
+        let notices =
+            records::notices(&*rig.store, PARTITION, NoticeKind::Feedback, 0, 10).unwrap();
         assert_eq!(notices.iter().map(|(sequence, _)| *sequence).collect::<Vec<_>>(), [1, 2]);
         assert_eq!(due(&rig, u64::MAX), [""; 0]);
         // Deleting a device leaves nothing except the counters of notices.
         let drop = Command::DropNotices { kind: NoticeKind::Feedback, sequences: vec![1] };
         run(&mut rig, &[send("d", "c", 9000), lock("d", &[7], 9), drop, delete("d")]);
-        let notices = records::notices(&*rig.store, GROUP, NoticeKind::Feedback, 0, 10).unwrap();
+        let notices =
+            records::notices(&*rig.store, PARTITION, NoticeKind::Feedback, 0, 10).unwrap();
         assert_eq!(notices, []);
         let mut rows = 0;
         rig.store
@@ -149,8 +151,8 @@ fn a_message_is_stored_until_it_is_settled() {
 #[test]
 fn due_queues_are_found_by_time() {
     let mut rig = Rig::new();
-    assert_eq!(records::next_c2d_due(&*rig.store, GROUP).unwrap(), None);
-    let queued = |rig: &Rig| records::count_c2d_queued(&*rig.store, GROUP).unwrap();
+    assert_eq!(records::next_c2d_due(&*rig.store, PARTITION).unwrap(), None);
+    let queued = |rig: &Rig| records::count_c2d_queued(&*rig.store, PARTITION).unwrap();
     run(&mut rig, &[create("d"), create("e"), create("f")]);
     run(&mut rig, &[send("d", "a", 300_000), send("e", "a", 200_000), send("f", "a", 100_000)]);
     assert_eq!(queued(&rig), 3);
@@ -160,13 +162,14 @@ fn due_queues_are_found_by_time() {
     // Queues that stay due hold back no others.
     let mut last = None;
     for expected in [&["f", "e"][..], &["d"], &["f", "e"]] {
-        let found = records::c2d_due(&*rig.store, GROUP, RunningMs(400_000), &mut last, 2).unwrap();
+        let found =
+            records::c2d_due(&*rig.store, PARTITION, RunningMs(400_000), &mut last, 2).unwrap();
         assert_eq!(found.iter().map(ToString::to_string).collect::<Vec<_>>(), expected);
     }
     // The clock may go back.
-    assert_eq!(records::c2d_due(&*rig.store, GROUP, RunningMs(1), &mut last, 2).unwrap(), []);
+    assert_eq!(records::c2d_due(&*rig.store, PARTITION, RunningMs(1), &mut last, 2).unwrap(), []);
     assert_eq!(last, None);
-    assert_eq!(records::next_c2d_due(&*rig.store, GROUP).unwrap(), Some(RunningMs(100_000)));
+    assert_eq!(records::next_c2d_due(&*rig.store, PARTITION).unwrap(), Some(RunningMs(100_000)));
     // The lock expires before its message. A queue has only one index entry.
     run(&mut rig, &[lock("d", &[1], 1), lock("f", &[2], 90_000)]);
     assert_eq!(due(&rig, 60_001), ["d"]);
@@ -202,9 +205,9 @@ fn sessions_and_uploads_are_stored() {
     let open =
         Command::OpenUpload { device: device.clone(), ticket: ticket.clone(), now: UnixMs(1) };
     run(&mut rig, &[create("d"), put(Some(session.clone())), open]);
-    let stored = |rig: &Rig| records::session(&*rig.store, GROUP, &identity("d")).unwrap();
+    let stored = |rig: &Rig| records::session(&*rig.store, PARTITION, &identity("d")).unwrap();
     assert_eq!(stored(&rig), Some(session));
-    assert_eq!(records::uploads(&*rig.store, GROUP, &device).unwrap(), [ticket]);
+    assert_eq!(records::uploads(&*rig.store, PARTITION, &device).unwrap(), [ticket]);
     let close = Command::CloseUpload {
         device: device.clone(),
         correlation_id: "c".into(),
@@ -214,7 +217,7 @@ fn sessions_and_uploads_are_stored() {
     };
     run(&mut rig, &[put(None), close]);
     assert_eq!(stored(&rig), None);
-    assert_eq!(records::uploads(&*rig.store, GROUP, &device).unwrap(), []);
+    assert_eq!(records::uploads(&*rig.store, PARTITION, &device).unwrap(), []);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{PolicySet, SymmetricKeys};
 use ironhub_domain::device::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{Command, ConsumerGroup, HubInfo};
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, Fresh, IfMatch, PutDevice, PutMode,
@@ -37,7 +38,7 @@ fn delete(device: &str, if_match: &str) -> Bytes {
 }
 
 fn stored(rig: &Rig, device: &str) -> Option<DeviceIdentity> {
-    records::device(&*rig.store, GROUP, &id(device)).unwrap()
+    records::device(&*rig.store, PARTITION, &id(device)).unwrap()
 }
 
 #[track_caller]
@@ -186,7 +187,7 @@ fn devices_are_counted_and_listed_in_the_order_of_their_ids() {
     let disabled = DeviceRequest { status: DeviceStatus::Disabled, ..DeviceRequest::new(id("c")) };
     rig.apply_one(put(PutMode::Update(IfMatch::Any), disabled, 9));
     let list = |after: Option<&str>, max| -> Vec<String> {
-        let devices = records::list_devices(&*rig.store, GROUP, after.map(id).as_ref(), max);
+        let devices = records::list_devices(&*rig.store, PARTITION, after.map(id).as_ref(), max);
         devices.unwrap().into_iter().map(|device| device.id.to_string()).collect()
     };
     assert_eq!(list(None, 100), ["B", "a", "a-1", "b", "c"]);
@@ -195,9 +196,9 @@ fn devices_are_counted_and_listed_in_the_order_of_their_ids() {
     assert_eq!(list(Some("aa"), 2), ["b", "c"]);
     assert!(list(Some("c"), 2).is_empty());
     assert!(list(None, 0).is_empty());
-    let count = records::counts(&*rig.store, GROUP).unwrap();
+    let count = records::counts(&*rig.store, PARTITION).unwrap();
     assert_eq!((count.devices, count.disabled), (5, 1));
-    let other = records::counts(&*rig.store, GroupId(2)).unwrap();
+    let other = records::counts(&*rig.store, PartitionId::Device(1)).unwrap();
     assert_eq!(other.devices, 0, "devices of other partitions are not counted");
 }
 
@@ -205,7 +206,7 @@ fn devices_are_counted_and_listed_in_the_order_of_their_ids() {
 fn data_of_the_hub_is_in_the_system_partition() {
     let store = Arc::new(MemoryStore::new());
     let watermarks = Watermarks::new(0);
-    let mut machine = PartitionMachine::new(records::SYSTEM, watermarks);
+    let mut machine = PartitionMachine::new(records::SYSTEM.group(), watermarks);
     assert_eq!(records::hub(&*store).unwrap(), None);
     assert_eq!(records::policies(&*store).unwrap(), None);
     assert!(records::consumer_groups(&*store).unwrap().is_empty());
@@ -227,8 +228,9 @@ fn data_of_the_hub_is_in_the_system_partition() {
     .iter()
     .map(commands::encode)
     .collect();
-    let context = ApplyContext { group: records::SYSTEM, index: 1, term: 1, commands_version: 1 };
-    let mut tx = StateTx::new(&*store, records::SYSTEM);
+    let context =
+        ApplyContext { group: records::SYSTEM.group(), index: 1, term: 1, commands_version: 1 };
+    let mut tx = StateTx::new(&*store, records::SYSTEM.group());
     let outcomes = machine.apply(context, &commands, &mut tx).unwrap();
     assert_eq!(outcomes, vec![Outcome::Done; 5]);
     store.write(&tx.into_changes()).unwrap();

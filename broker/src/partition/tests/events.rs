@@ -179,7 +179,7 @@ fn a_damaged_row_is_an_error_but_earlier_events_can_be_read() {
     use ironhub_cluster::storage::{Area, Change};
     let mut rig = Rig::new();
     fill(&mut rig);
-    let key = crate::partition::keys::event_row(GROUP, Stream::BUILT_IN, 3);
+    let key = crate::partition::keys::event_row(PARTITION, Stream::BUILT_IN, 3);
     let row = rig.store.get(Area::Events, &key).unwrap().unwrap();
     for cut in [0, 10, 29, 40, row.len() - 1] {
         let store = Arc::clone(&rig.store);
@@ -219,11 +219,11 @@ fn each_event_log_has_its_own_sequence_numbers_and_rows() {
     rig.apply_one(commands::encode(&Command::TrimEvents(mark)));
     assert_eq!(bodies(&rig, OTHER), others[2..]);
     rig.apply_one(commands::encode(&Command::MoveCursor { stream: OTHER, sequence: 3 }));
-    assert_eq!(crate::partition::records::cursor(&*rig.store, GROUP, OTHER).unwrap(), 3);
+    assert_eq!(crate::partition::records::cursor(&*rig.store, PARTITION, OTHER).unwrap(), 3);
     rig.apply_one(commands::encode(&Command::DeleteStream(OTHER)));
     let rig = Rig::over(rig.store.clone());
     assert!(bodies(&rig, OTHER).is_empty());
-    assert_eq!(crate::partition::records::cursor(&*rig.store, GROUP, OTHER).unwrap(), 0);
+    assert_eq!(crate::partition::records::cursor(&*rig.store, PARTITION, OTHER).unwrap(), 0);
     assert_eq!(bodies(&rig, Stream::BUILT_IN).len(), 3);
 }
 

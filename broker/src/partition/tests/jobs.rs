@@ -69,7 +69,7 @@ fn update_rows(id: &str, action: JobRowsAction) -> Bytes {
 fn rows(store: &MemoryStore, id: &str, after: Option<&str>) -> Vec<DeviceJob> {
     let mut rows = Vec::new();
     let after = after.map(device);
-    records::visit_device_jobs(store, GROUP, &job(id), after.as_ref(), &mut |row| {
+    records::visit_device_jobs(store, PARTITION, &job(id), after.as_ref(), &mut |row| {
         rows.push(row);
         ControlFlow::Continue(())
     })
@@ -80,7 +80,7 @@ fn rows(store: &MemoryStore, id: &str, after: Option<&str>) -> Vec<DeviceJob> {
 /// Returns the counters, after comparing them with the results.
 #[track_caller]
 fn counts(store: &MemoryStore, id: &str) -> JobStatistics {
-    let counts = records::job_counts(store, GROUP, &job(id)).unwrap();
+    let counts = records::job_counts(store, PARTITION, &job(id)).unwrap();
     let of_rows = rows(store, id, None);
     assert_eq!(counts, JobStatistics::of_rows(of_rows.iter().map(|row| row.status)));
     counts
@@ -136,7 +136,7 @@ fn counters_follow_the_results_and_repeated_commands_change_nothing() {
     let expected = JobStatistics { devices: 4, succeeded: 3, failed: 1, ..Default::default() };
     assert_eq!(counts(&rig.store, "j"), expected);
     for of in ["a", "b", "c"] {
-        let twin = records::twin(&*rig.store, GROUP, &device(of)).unwrap().unwrap();
+        let twin = records::twin(&*rig.store, PARTITION, &device(of)).unwrap().unwrap();
         assert_eq!(twin.version, Twin::new(UnixMs(1)).version + 1, "{of}");
     }
 }
@@ -157,17 +157,19 @@ fn each_job_has_separate_results() {
     ]);
     let expected = JobStatistics { devices: 2, succeeded: 1, running: 1, ..Default::default() };
     assert_eq!(counts(&rig.store, "j"), expected);
-    let row = records::device_job(&*rig.store, GROUP, &job("j"), &device("a")).unwrap().unwrap();
+    let row =
+        records::device_job(&*rig.store, PARTITION, &job("j"), &device("a")).unwrap().unwrap();
     assert_eq!((row.outcome, row.start, row.end), (Some(answer), Some(UnixMs(7)), Some(UnixMs(7))));
     assert_eq!(rows(&rig.store, "j", Some("a")).len(), 1);
     rig.apply_one(update_rows("j", JobRowsAction::Resume));
-    let lost = records::device_job(&*rig.store, GROUP, &job("j"), &device("b")).unwrap().unwrap();
+    let lost =
+        records::device_job(&*rig.store, PARTITION, &job("j"), &device("b")).unwrap().unwrap();
     assert_eq!(lost.status, DeviceJobStatus::Failed);
     assert_eq!(lost.error.unwrap().code, "OutcomeUnknown");
 
     let mut all = Vec::new();
     let after = device("a");
-    records::visit_all_device_jobs(&*rig.store, GROUP, Some((&job("j"), &after)), &mut |row| {
+    records::visit_all_device_jobs(&*rig.store, PARTITION, Some((&job("j"), &after)), &mut |row| {
         all.push((row.job, row.identity));
         ControlFlow::Continue(())
     })

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ironhub_cluster::storage::{StateStore, StateTx, StateView};
 use ironhub_cluster::testing::MemoryStore;
-use ironhub_cluster::{ApplyContext, ApplyError, GroupId, StateMachine};
+use ironhub_cluster::{ApplyContext, ApplyError, StateMachine};
 use ironhub_domain::event::{
     AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin,
 };
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::partition::{Outcome, Stream};
 use ironhub_domain::time::UnixMs;
 
@@ -51,7 +51,7 @@ pub(crate) fn batch(device: &str, now: u64, bodies: &[&str]) -> Bytes {
     commands::append_events(&origin(device), UnixMs(now), &messages)
 }
 
-pub(crate) const GROUP: GroupId = GroupId(1);
+pub(crate) const PARTITION: PartitionId = PartitionId::Device(0);
 
 pub(crate) struct Rig {
     pub(crate) store: Arc<MemoryStore>,
@@ -68,8 +68,8 @@ impl Rig {
     /// Starts with the data of an existing store, like a node.
     pub(crate) fn over(store: Arc<MemoryStore>) -> Self {
         let watermarks = Watermarks::new(1);
-        let mut machine = PartitionMachine::new(GROUP, watermarks.clone());
-        machine.reload(GROUP, &*store).unwrap();
+        let mut machine = PartitionMachine::new(PARTITION.group(), watermarks.clone());
+        machine.reload(PARTITION.group(), &*store).unwrap();
         Self { store, machine, watermarks, index: 0 }
     }
 
@@ -81,9 +81,13 @@ impl Rig {
     /// Applies one committed log entry. An error would stop the replica.
     pub(crate) fn try_apply(&mut self, commands: &[Bytes]) -> Result<Vec<Outcome>, ApplyError> {
         self.index += 1;
-        let context =
-            ApplyContext { group: GROUP, index: self.index, term: 1, commands_version: 1 };
-        let mut tx = StateTx::new(&*self.store, GROUP);
+        let context = ApplyContext {
+            group: PARTITION.group(),
+            index: self.index,
+            term: 1,
+            commands_version: 1,
+        };
+        let mut tx = StateTx::new(&*self.store, PARTITION.group());
         let outcomes = self.machine.apply(context, commands, &mut tx)?;
         assert_eq!(outcomes.len(), commands.len());
         self.store.write(&tx.into_changes()).unwrap();
@@ -100,8 +104,8 @@ impl Rig {
     }
 
     pub(crate) fn reader_of(&self, stream: Stream) -> EventReader {
-        let watermark = self.watermarks.subscribe(GROUP, stream).unwrap();
-        EventReader::new(self.store.clone(), GROUP, stream, watermark)
+        let watermark = self.watermarks.subscribe(PARTITION, stream).unwrap();
+        EventReader::new(self.store.clone(), PARTITION, stream, watermark)
     }
 
     pub(crate) fn all(&self) -> Vec<Event> {

@@ -10,7 +10,7 @@ use crate::partition::records;
 use crate::partition::transaction::Transaction;
 
 fn read(rig: &Rig, kind: NoticeKind, from: u64, max: usize) -> Vec<(u64, Notice)> {
-    records::notices(&*rig.store, GROUP, kind, from, max).unwrap()
+    records::notices(&*rig.store, PARTITION, kind, from, max).unwrap()
 }
 
 /// The sequence number and message id of each feedback notice.
@@ -130,16 +130,16 @@ fn if_there_are_too_many_notices_the_oldest_are_deleted() {
     };
     let mut logs = Logs::default();
     let mut change = |work: &mut dyn FnMut(&mut Transaction<'_, '_>)| {
-        let mut tx = StateTx::new(&store, GROUP);
+        let mut tx = StateTx::new(&store, PARTITION.group());
         work(&mut Transaction {
-            group: GROUP,
+            partition: PARTITION,
             logs: &mut logs,
             files: &mut Vec::new(),
             tx: &mut tx,
         });
         store.write(&tx.into_changes()).unwrap();
     };
-    let read = |from| records::notices(&store, GROUP, NoticeKind::Feedback, from, 1).unwrap();
+    let read = |from| records::notices(&store, PARTITION, NoticeKind::Feedback, from, 1).unwrap();
     change(&mut |transaction| {
         for number in 1..=NOTICES_MAX {
             transaction.push_notice(&notice(number)).unwrap();

@@ -79,7 +79,7 @@ fn index_tags(paths: &[&str]) -> Bytes {
 
 fn found(rig: &Rig, name: &str, value: impl Into<Value>) -> Vec<String> {
     let value = index::index_value(&value.into()).unwrap();
-    let found = records::list_indexed(&*rig.store, GROUP, (name, &value), None, 100).unwrap();
+    let found = records::list_indexed(&*rig.store, PARTITION, (name, &value), None, 100).unwrap();
     found.iter().map(ToString::to_string).collect()
 }
 
@@ -91,7 +91,7 @@ fn counters_and_indexes_follow_identities_and_presence() {
         rig.apply_one(command);
         let (devices, disabled_count, connected) = counts;
         let expected = RegistryCounts { devices, disabled: disabled_count, connected };
-        assert_eq!(records::counts(&*rig.store, GROUP).unwrap(), expected);
+        assert_eq!(records::counts(&*rig.store, PARTITION).unwrap(), expected);
         assert_eq!(found(&rig, index::STATUS, "disabled"), disabled);
         assert_eq!(found(&rig, index::CONNECTION_STATE, "Connected"), up);
     };
@@ -120,7 +120,7 @@ fn an_index_is_read_page_by_page_in_the_order_of_ids() {
     let mut all = Vec::new();
     loop {
         let place = (index::STATUS, value.as_slice());
-        let page = records::list_indexed(&*rig.store, GROUP, place, after.as_ref(), 2).unwrap();
+        let page = records::list_indexed(&*rig.store, PARTITION, place, after.as_ref(), 2).unwrap();
         assert!(page.len() <= 2);
         let Some(last) = page.last() else { break };
         after = Some(last.clone());
@@ -165,7 +165,7 @@ fn the_tag_index_follows_twins_and_the_indexed_paths() {
     assert!(found(&rig, "tags.floor", 1).is_empty());
     rig.apply_one(index_tags(&["other"]));
     assert!(found(&rig, "tags.floor", 2).is_empty(), "the entries of a removed path are deleted");
-    assert_eq!(records::indexed_tags(&*rig.store, GROUP).unwrap(), ["other"]);
+    assert_eq!(records::indexed_tags(&*rig.store, PARTITION).unwrap(), ["other"]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn presence_records_can_be_read_and_commands_decoded() {
     let mut rig = Rig::new();
     rig.apply_one(put("a", DeviceStatus::Enabled));
     rig.apply_one(note("a", true, 9));
-    let presence = records::presence(&*rig.store, GROUP, &identity("a")).unwrap().unwrap();
+    let presence = records::presence(&*rig.store, PARTITION, &identity("a")).unwrap().unwrap();
     assert_eq!((presence.sequence, presence.last_activity), (9, UnixMs(4)));
     assert_eq!(presence.model_id.as_deref(), Some("dtmi:m;1"));
     let document =

@@ -89,11 +89,11 @@ fn report(name: &str, body: &str, if_version: Option<u64>) -> Bytes {
 }
 
 fn stored(rig: &Rig, name: &str) -> Option<Twin> {
-    records::twin(&*rig.store, GROUP, &identity(name)).unwrap()
+    records::twin(&*rig.store, PARTITION, &identity(name)).unwrap()
 }
 
 fn modules(rig: &Rig, device: &str) -> Vec<String> {
-    let modules = records::modules(&*rig.store, GROUP, &id(device)).unwrap();
+    let modules = records::modules(&*rig.store, PARTITION, &id(device)).unwrap();
     modules.into_iter().map(|module| module.id.to_string()).collect()
 }
 
@@ -173,12 +173,12 @@ fn an_identity_and_its_twin_are_stored_by_one_command() {
         let put = PutWithTwin { identity, twin: twin.unwrap(), limits: TwinLimits::CLASSIC };
         let applied = match rig.apply_one(commands::encode(&Command::PutWithTwin(Box::new(put)))) {
             Outcome::DeviceWithTwin(device, change) => {
-                let found = records::device(&*rig.store, GROUP, &id("d")).unwrap();
+                let found = records::device(&*rig.store, PARTITION, &id("d")).unwrap();
                 assert_eq!(found, Some(*device));
                 change
             }
             Outcome::ModuleWithTwin(module, change) => {
-                let found = records::module(&*rig.store, GROUP, &id("d"), &module.id).unwrap();
+                let found = records::module(&*rig.store, PARTITION, &id("d"), &module.id).unwrap();
                 assert_eq!(found, Some(*module));
                 change
             }
@@ -223,7 +223,7 @@ fn all_fields_of_a_module_are_stored() {
             created: UnixMs(7),
         };
         assert_eq!(outcomes[1], Outcome::Module(Box::new(expected.clone())));
-        let found = records::module(&*rig.store, GROUP, &id("d"), &module_id("m")).unwrap();
+        let found = records::module(&*rig.store, PARTITION, &id("d"), &module_id("m")).unwrap();
         assert_eq!(found, Some(expected));
     }
 }
@@ -285,7 +285,7 @@ fn commands_see_earlier_changes_of_modules_and_twins_in_the_same_log_entry() {
 #[test]
 fn authorities_are_in_the_system_partition() {
     let store = Arc::new(MemoryStore::new());
-    let mut machine = PartitionMachine::new(records::SYSTEM, Watermarks::new(0));
+    let mut machine = PartitionMachine::new(records::SYSTEM.group(), Watermarks::new(0));
     assert!(records::authorities(&*store).unwrap().is_empty());
     let authority = |name: &str| Authority {
         name: name.into(),
@@ -311,8 +311,9 @@ fn authorities_are_in_the_system_partition() {
             .iter()
             .map(commands::encode)
             .collect();
-    let context = ApplyContext { group: records::SYSTEM, index: 1, term: 1, commands_version: 1 };
-    let mut tx = StateTx::new(&*store, records::SYSTEM);
+    let context =
+        ApplyContext { group: records::SYSTEM.group(), index: 1, term: 1, commands_version: 1 };
+    let mut tx = StateTx::new(&*store, records::SYSTEM.group());
     let outcomes = machine.apply(context, &commands, &mut tx).unwrap();
     assert_eq!(outcomes[1], Outcome::Authority(Box::new(authority("two"))));
     let stale = HubError::PreconditionFailed { current: "etag-one".into() };

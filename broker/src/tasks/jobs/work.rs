@@ -10,7 +10,7 @@ use ironhub_api::requests::tasks::{
     UpdateDeviceJob, UpdateJobRows, UpdateTwinOfJob,
 };
 use ironhub_domain::HubError;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::job::{
     DeviceJobError, Job, JobAction, JobEvent, JobId, JobStatistics, JobStatus,
 };
@@ -121,8 +121,8 @@ async fn work(router: &Router, job: &Job, stopped: &watch::Receiver<bool>) -> Re
             // No calls are running between two passes, so these were interrupted by a restart.
             update_rows(router, id, JobRowsAction::Resume).await?;
         }
-        let partitions = router.partitions();
-        join_all((0..partitions).map(|partition| pass(router, job, partition, stopped))).await;
+        let partitions = PartitionId::devices(router.partitions());
+        join_all(partitions.map(|partition| pass(router, job, partition, stopped))).await;
         if router.is_stopping() {
             return Err(HubError::ShuttingDown);
         }
@@ -184,7 +184,7 @@ async fn update_row(
 }
 
 /// Processes the unfinished targets of one partition once.
-async fn pass(router: &Router, job: &Job, partition: u32, stopped: &watch::Receiver<bool>) {
+async fn pass(router: &Router, job: &Job, partition: PartitionId, stopped: &watch::Receiver<bool>) {
     let at_once = match &job.action {
         JobAction::UpdateTwin(_) => TWINS_UNDER_WAY_MAX,
         JobAction::DeviceMethod(_) => METHODS_UNDER_WAY_MAX,
@@ -226,7 +226,7 @@ async fn pass(router: &Router, job: &Job, partition: u32, stopped: &watch::Recei
 
 async fn open_rows(
     router: &Router,
-    partition: u32,
+    partition: PartitionId,
     id: &JobId,
     after: Option<IdentityId>,
 ) -> Result<(Vec<IdentityId>, Option<IdentityId>), HubError> {

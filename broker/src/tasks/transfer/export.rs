@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use ironhub_api::requests::registry::CountRegistry;
 use ironhub_api::requests::tasks::ReadEntries;
 use ironhub_api::views::{RegistryEntries, RegistryEntry};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob};
 use ironhub_domain::registry::import::{device_line, module_line};
 
@@ -31,7 +32,7 @@ pub(super) async fn run(
     let mut done = 0;
     let mut devices_done = 0;
     let mut reported = Instant::now();
-    for partition in 0..work.router.partitions() {
+    for partition in PartitionId::devices(work.router.partitions()) {
         let mut page = work.router.call(ReadEntries { partition, after: None }).await?;
         while !page.entries.is_empty() {
             let (text, count) = lines(&page.entries, without_keys);

@@ -241,7 +241,7 @@ impl Replay {
             let Err(what) = applied else { continue };
             let group = part.group;
             let name = segment_name(segment);
-            tracing::error!(segment = name, offset, group = group.0, "log is damaged: {what}");
+            tracing::error!(segment = name, offset, partition = %group, "log is damaged: {what}");
             self.lost_parts.insert(group, frame.sequence);
             // Breaks the chain of heads, so that the group's next write detects the loss.
             self.index.groups.entry(group).or_default().head = u64::MAX;
@@ -284,7 +284,7 @@ impl Replay {
         }
         for (group, start) in moved {
             tracing::error!(
-                group = group.0,
+                partition = %group,
                 index = start.index,
                 "log entries up to this index are lost"
             );

@@ -159,7 +159,7 @@ impl Fetcher {
         let is_partial = before.is_partial;
         before.is_partial = true;
         self.next_transfer = self.next_transfer.wrapping_add(1);
-        tracing::info!(group = request.group.0, source = request.source.0, "fetching a snapshot");
+        tracing::info!(partition = %request.group, source = request.source.0, "fetching a snapshot");
         Ok(Fetch {
             request,
             transfer: self.next_transfer,
@@ -218,7 +218,7 @@ impl Fetcher {
         // A deposed leader may lag, and a new one may not have applied its log yet. Its rows would undo applied entries.
         if reply.index < fetch.before.index {
             tracing::info!(
-                group = fetch.request.group.0,
+                partition = %fetch.request.group,
                 source = fetch.request.source.0,
                 "refused a snapshot that is older than the state of this replica"
             );

@@ -130,7 +130,7 @@ impl Snapshots {
                 let reply = proto::SnapshotMessage { request: None, reply: Some(reply) };
                 self.out.messages.push((from, message(group, reply)));
             }
-            Err(error) => tracing::error!(group = group.0, %error, "cannot send a snapshot"),
+            Err(error) => tracing::error!(partition = %group, %error, "cannot send a snapshot"),
         }
     }
 

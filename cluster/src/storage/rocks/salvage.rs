@@ -108,7 +108,7 @@ fn copy(source: &RocksStore, target: &RocksStore) -> Result<(), StorageError> {
         match copy_group(source, target, next) {
             Ok(()) => {}
             Err(CopyError::Unreadable(error)) => {
-                tracing::error!(group = next, %error, "partition is damaged and left out");
+                tracing::error!(partition = %GroupId(next), %error, "partition is damaged and left out");
                 target.write(&delete_group(GroupId(next)))?;
             }
             Err(CopyError::Unwritable(error)) => return Err(error),

@@ -32,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} knows no leader for {{ $value }} partitions
-          description: The hub refuses the devices of these partitions. Without partition 0, it refuses all clients of this node.
+          description: The hub refuses the devices of these partitions. Without the system partition, it refuses all clients of this node.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/no-leader.md
       - alert: IronhubLeadersUnbalanced
         # A node without clients may be starting or stopping.

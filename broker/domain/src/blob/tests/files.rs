@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::blob::record::BLOCKS_MAX;
+use crate::ids::PartitionId;
 
 const DEADLINE: UnixMs = UnixMs(NOW.0 + 60_000);
 
@@ -11,7 +12,7 @@ const DEADLINE: UnixMs = UnixMs(NOW.0 + 60_000);
 fn segment(number: u64, block: &str) -> Segment {
     let block = Bytes::copy_from_slice(block.as_bytes());
     Segment {
-        file: FileId::new(number, 0, DEADLINE, 0),
+        file: FileId::new(number, PartitionId::Device(0), DEADLINE, 0),
         bytes: number,
         block,
         is_superseded: false,

@@ -1,5 +1,7 @@
 //! Conversion of documents from and to JSON.
 
+use crate::ids::PartitionId;
+
 use super::*;
 
 fn full() -> Value {
@@ -113,8 +115,13 @@ fn missing_members_have_defaults() {
 
 #[test]
 fn blob_names_contain_hub_partition_and_minute() {
-    let name = |format: &str| BlobNameFormat::new(format).unwrap().name("hub1", 3, NOW);
-    assert_eq!(BlobNameFormat::default().name("hub1", 3, NOW), "hub1/03/2026/01/02/03/04");
+    let name = |format: &str| {
+        BlobNameFormat::new(format).unwrap().name("hub1", PartitionId::Device(3), NOW)
+    };
+    assert_eq!(
+        BlobNameFormat::default().name("hub1", PartitionId::Device(3), NOW),
+        "hub1/03/2026/01/02/03/04"
+    );
     assert_eq!(
         name("a={mm}.{HH}_{DD}-{MM}/{YYYY}{partition}/{iothub}"),
         "a=04.03_02-01/202603/hub1"

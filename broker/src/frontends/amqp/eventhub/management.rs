@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, ready};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::EventLog;
 use ironhub_wire::amqp::{Array, Map, Text, Value, condition};
 
-use super::receive::parse_partition;
+use super::receive::find_partition;
 use super::render::{last_offset, last_sequence, long};
 use super::{missing, no_partition};
 use crate::frontends::amqp::requests::{Request, Response};
@@ -66,7 +67,7 @@ pub(crate) fn management_paths(source: &dyn EventSource) -> Vec<String> {
 }
 
 fn event_hub(source: &dyn EventSource) -> Map {
-    let ids = (0..source.partition_count()).map(|id| Text::from(id.to_string()));
+    let ids = PartitionId::devices(source.partition_count()).map(|id| Text::from(id.to_string()));
     Map::default()
         .with_string_key("name", text(source.entity_name()))
         .with_string_key("type", Value::string(EVENT_HUB))
@@ -78,18 +79,17 @@ fn event_hub(source: &dyn EventSource) -> Map {
 
 fn partition(request: &Request, source: &dyn EventSource) -> LocalBoxFuture<'static, Response> {
     let id = request.text("partition").unwrap_or("");
-    let Some(number) = parse_partition(id).filter(|number| *number < source.partition_count())
-    else {
+    let Some(partition) = find_partition(source, id) else {
         let text = no_partition(source, id);
         return ready(Response::error(404, Some(condition::ARGUMENT_OUT_OF_RANGE), &text))
             .boxed_local();
     };
     let name = text(source.entity_name());
     let respond = move |log| match log {
-        Ok(log) => describe_partition(name, &number.to_string(), log),
+        Ok(log) => describe_partition(name, &partition.to_string(), log),
         Err(error) => Response::error(503, Some(errors::condition(&error)), &error.to_string()),
     };
-    source.bounds(number).map(respond).boxed_local()
+    source.bounds(partition).map(respond).boxed_local()
 }
 
 fn describe_partition(name: Value, id: &str, log: EventLog) -> Response {

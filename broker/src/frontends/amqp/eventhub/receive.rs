@@ -18,6 +18,7 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use ironhub_domain::HubError;
 use ironhub_domain::event::Event;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{EventLog, Stream};
 use ironhub_domain::time::UnixMs;
 use ironhub_traces::Destination;
@@ -59,7 +60,7 @@ pub(crate) struct Receiver {
     attaching: Option<Box<(Attach, AttachReply)>>,
     router: Router,
     source: Arc<dyn EventSource>,
-    partition: u32,
+    partition: PartitionId,
     group: Box<str>,
     /// Sequence number of the next event to read.
     next: u64,
@@ -103,8 +104,7 @@ pub(crate) fn attach(
     if !source.has_consumer_group(group) {
         return Err(Error::new(condition::NOT_FOUND, missing("consumer group", group)));
     }
-    let number = parse_partition(partition).filter(|number| *number < source.partition_count());
-    let found = number.and_then(|number| Some((number, source.watch(number)?)));
+    let found = find_partition(&**source, partition).and_then(|id| Some((id, source.watch(id)?)));
     let Some((partition, watch)) = found else {
         let text = no_partition(source.as_ref(), partition);
         return Err(Error::new(condition::ARGUMENT_OUT_OF_RANGE, text));
@@ -161,10 +161,10 @@ fn position_error(error: HubError) -> Error {
     }
 }
 
-/// Parses a decimal partition id, without sign or leading zeros.
-pub(super) fn parse_partition(text: &str) -> Option<u32> {
-    let number: u32 = text.parse().ok()?;
-    (number.to_string() == text).then_some(number)
+/// Finds a device partition by its name.
+pub(super) fn find_partition(source: &dyn EventSource, name: &str) -> Option<PartitionId> {
+    let partition: PartitionId = name.parse().ok()?;
+    (partition.number()? < source.partition_count()).then_some(partition)
 }
 
 impl Receiver {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ironhub_api::requests::receivers::{
     Admission, AdmitReceiver, Claim, HoldReceiver, ReceiverKey,
 };
+use ironhub_domain::ids::PartitionId;
 use ironhub_wire::amqp::{Attach, Error, condition};
 use tokio::time::{Instant, sleep_until};
 
@@ -25,7 +26,7 @@ pub(super) struct Seat {
     pub(super) built_in: Arc<dyn EventSource>,
     pub(super) log: u32,
     pub(super) group: String,
-    pub(super) partition: u32,
+    pub(super) partition: PartitionId,
     pub(super) claim: Claim,
 }
 

@@ -5,7 +5,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::{
     AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin, StartPosition,
 };
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
@@ -57,8 +57,8 @@ impl Events {
 }
 
 impl EventSource for Events {
-    fn bounds(&self, partition: u32) -> BoxFuture<'static, Result<EventLog, HubError>> {
-        Box::pin(ready(Ok(*self.logs[partition as usize].borrow())))
+    fn bounds(&self, partition: PartitionId) -> BoxFuture<'static, Result<EventLog, HubError>> {
+        Box::pin(ready(Ok(*self.logs[partition.device_index()].borrow())))
     }
 
     fn partition_count(&self) -> u32 {
@@ -77,21 +77,21 @@ impl EventSource for Events {
         name.eq_ignore_ascii_case("$Default")
     }
 
-    fn watch(&self, partition: u32) -> Option<watch::Receiver<EventLog>> {
-        self.logs.get(partition as usize).map(watch::Sender::subscribe)
+    fn watch(&self, partition: PartitionId) -> Option<watch::Receiver<EventLog>> {
+        self.logs.get(partition.device_index()).map(watch::Sender::subscribe)
     }
 
     fn resolve(
         &self,
-        partition: u32,
+        partition: PartitionId,
         position: StartPosition,
     ) -> BoxFuture<'static, Result<u64, HubError>> {
-        let events = self.events[partition as usize].lock();
+        let events = self.events[partition.device_index()].lock();
         let end = events.len() as u64;
         let first = |wanted: &dyn Fn(&Event) -> bool| {
             events.iter().find(|event| wanted(event)).map_or(end, |event| event.sequence)
         };
-        if let Err(error) = self.logs[partition as usize].borrow().check_position(position) {
+        if let Err(error) = self.logs[partition.device_index()].borrow().check_position(position) {
             return Box::pin(ready(Err(error)));
         }
         Box::pin(ready(Ok(match position {
@@ -110,9 +110,14 @@ impl EventSource for Events {
         })))
     }
 
-    fn read(&self, partition: u32, from: u64, bytes_max: usize) -> Result<Vec<Event>, HubError> {
+    fn read(
+        &self,
+        partition: PartitionId,
+        from: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<Event>, HubError> {
         *self.reads.lock() += 1;
-        let events = self.events[partition as usize].lock();
+        let events = self.events[partition.device_index()].lock();
         let mut bytes = 0;
         let fits = |event: &&Event| {
             let first = bytes == 0;

@@ -6,6 +6,7 @@ use ironhub_api::requests::provisioning::{
 };
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::provisioning::EnrollmentKind::{self, Group, Individual};
 use ironhub_domain::provisioning::service_api::{
     BULK_BYTES_MAX, EnrollmentChange, bulk_json, read_bulk, read_enrollment,
@@ -178,7 +179,7 @@ async fn query(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError>
         Group => ("EnrollmentGroup", 1),
     };
     pages::answer(call, item_type, partitions, |Slice { partition, after, max }| async move {
-        let partition = (kind == Individual).then_some(partition);
+        let partition = if kind == Individual { partition } else { PartitionId::System };
         let (views, last) = router.call(ListEnrollments { partition, after, max }).await?;
         Ok((
             views.iter().map(|view| to_json(view, Secrets::Omit, router).to_string()).collect(),

@@ -10,6 +10,7 @@ use ironhub_api::requests::provisioning::{
 };
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::provisioning::linked_hub::read_link;
 use ironhub_domain::provisioning::{EnrollmentId, EnrollmentKind, LinkedHub, RegistrationId};
 use serde_json::{Value, json};
@@ -122,7 +123,7 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
     }
     let entries: Vec<Value> =
         attempts.iter().map(|(node, attempt)| attempt_json(*node, attempt)).collect();
-    let missing: Vec<u64> = missing.iter().map(|missing| missing.node).collect();
+    let missing: Vec<NodeId> = missing.iter().map(|missing| missing.node).collect();
     Ok(json_reply(&json!({ "entries": entries, "missingNodes": missing })))
 }
 
@@ -130,8 +131,8 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn keep_of_group(
     router: &Router,
     group: &EnrollmentId,
-    entry: (u64, RegistrationAttempt),
-) -> Option<(u64, RegistrationAttempt)> {
+    entry: (NodeId, RegistrationAttempt),
+) -> Option<(NodeId, RegistrationAttempt)> {
     if entry.1.result.as_ref().is_err_and(|refusal| refusal.detail.contains(&group.to_string())) {
         return Some(entry);
     }
@@ -139,7 +140,7 @@ async fn keep_of_group(
     (registration.enrollment == *group).then_some(entry)
 }
 
-fn attempt_json(node: u64, attempt: &RegistrationAttempt) -> Value {
+fn attempt_json(node: NodeId, attempt: &RegistrationAttempt) -> Value {
     let RegistrationAttempt { time, id, client, result } = attempt;
     let (label, message, fix) = match result {
         Ok(text) => ("assigned", text, None),

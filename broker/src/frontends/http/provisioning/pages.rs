@@ -3,6 +3,7 @@
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::provisioning::service_api::check_query;
 
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
@@ -21,7 +22,7 @@ const BYTES_MAX: usize = 1024 * 1024;
 
 /// The part of a partition that a page needs.
 pub(super) struct Slice {
-    pub(super) partition: u32,
+    pub(super) partition: PartitionId,
     pub(super) after: Option<String>,
     pub(super) max: usize,
 }
@@ -41,19 +42,21 @@ where
     let max = read_size(&call.head.headers)?;
     let (mut partition, mut after) = read_continuation(&call.head.headers)?;
     let mut items: Vec<String> = Vec::new();
-    while partition < partitions
+    while partition.exists(partitions)
         && items.len() < max
         && items.iter().map(String::len).sum::<usize>() < BYTES_MAX
     {
         let (found, last) = read(Slice { partition, after, max: max - items.len() }).await?;
         items.extend(found);
         after = last;
-        partition += u32::from(after.is_none());
+        if after.is_none() {
+            partition = partition.next();
+        }
     }
     let mut reply = json_text(format!("[{}]", items.join(",")));
     reply.headers_mut().insert(ITEM_TYPE, HeaderValue::from_static(item_type));
     // With an empty header, the C# SDK would start again.
-    if partition < partitions
+    if partition.exists(partitions)
         && let Ok(token) = format!("{partition}-{}", hex::encode(after.unwrap_or_default())).parse()
     {
         reply.headers_mut().insert(CONTINUATION, token);
@@ -71,14 +74,17 @@ fn read_size(headers: &HeaderMap) -> Result<usize, HubError> {
     }
 }
 
-fn read_continuation(headers: &HeaderMap) -> Result<(u32, Option<String>), HubError> {
+fn read_continuation(headers: &HeaderMap) -> Result<(PartitionId, Option<String>), HubError> {
     let Some(token) = headers.get(CONTINUATION).filter(|token| !token.is_empty()) else {
-        return Ok((0, None));
+        return Ok((PartitionId::Device(0), None));
     };
     let position = token.to_str().ok().and_then(|token| {
         let (partition, after) = token.split_once('-')?;
         let after = String::from_utf8(hex::decode(after).ok()?).ok()?;
-        Some((partition.parse().ok()?, Some(after).filter(|after| !after.is_empty())))
+        Some((
+            PartitionId::Device(partition.parse().ok()?),
+            Some(after).filter(|after| !after.is_empty()),
+        ))
     });
     position.ok_or_else(|| HubError::InvalidArgument("invalid continuation token".into()))
 }

@@ -11,6 +11,7 @@ use ironhub_api::replies::status::{Monitoring, StatusHistory};
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::device_log::Selection;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Span;
 use serde_json::json;
 
@@ -31,11 +32,11 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// The nodes and partitions.
     fn status(&self) -> ClusterStatus;
     /// Hands the leaderships of a node over and keeps them away, or ends that. A node that `stops` also gets its turn.
-    async fn drain(&self, node: u64, draining: bool, stops: bool) -> Result<(), HubError>;
+    async fn drain(&self, node: NodeId, draining: bool, stops: bool) -> Result<(), HubError>;
     /// Makes another node the leader of a partition.
-    async fn transfer(&self, partition: u32, to: u64) -> Result<(), HubError>;
+    async fn transfer(&self, partition: PartitionId, to: NodeId) -> Result<(), HubError>;
     /// Compares the replicas of a partition.
-    async fn verify(&self, partition: u32) -> Result<ReplicaComparison, HubError>;
+    async fn verify(&self, partition: PartitionId) -> Result<ReplicaComparison, HubError>;
     /// Reads a part of the files on all nodes, and repairs their copies.
     async fn verify_files(&self, part: u64) -> Result<FileVerification, HubError>;
     /// Collects the newest entries of the device logs of all nodes.
@@ -55,7 +56,7 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// Carries out a step of the renewal of a key, without storing it for the other nodes.
     async fn change_key(&self, key: HubKey, step: KeyStep) -> Result<(), HubError>;
     /// Locks out all other nodes and returns them, and replaces the keys that admit nodes.
-    async fn lock_out(&self, keep: &[u64]) -> Result<Vec<u64>, HubError>;
+    async fn lock_out(&self, keep: &[NodeId]) -> Result<Vec<NodeId>, HubError>;
     /// Stores changed keys and certificates for the other nodes.
     async fn share_files(&self) -> Result<(), HubError>;
     /// Lists the newest stored backup and the running ones.
@@ -146,11 +147,11 @@ async fn verify_files(call: Call<'_>) -> Result<Reply, HttpError> {
     typed_reply(&cluster(&call)?.verify_files(number("part", call.id())?).await?)
 }
 
-fn partition(call: &Call<'_>) -> Result<u32, HubError> {
-    Ok(u32::try_from(number("partition", call.id())?).unwrap_or(u32::MAX))
+fn partition(call: &Call<'_>) -> Result<PartitionId, HubError> {
+    call.id().parse().map_err(HubError::InvalidArgument)
 }
 
-pub(super) fn number(what: &str, text: &str) -> Result<u64, HubError> {
+pub(super) fn number<T: std::str::FromStr>(what: &str, text: &str) -> Result<T, HubError> {
     text.parse()
         .map_err(|_| HubError::InvalidArgument(format!("{what} must be a number, found {text:?}")))
 }

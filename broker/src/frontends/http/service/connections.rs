@@ -5,7 +5,7 @@ use ironhub_api::requests::connections::{
 };
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use serde_json::{Value, json};
 
 use super::devices::top;
@@ -51,30 +51,32 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let top = top(call.head.uri.query().unwrap_or_default())?;
     let (mut partition, mut after) = match parameter(call.head, "continuation") {
-        None => (0, None),
+        None => (PartitionId::Device(0), None),
         Some(text) => parse_continuation(&text)
             .ok_or_else(|| HubError::InvalidArgument("invalid continuation token".into()))?,
     };
     let mut connections = Vec::new();
-    while partition < router.partitions() && connections.len() < top {
+    while partition.exists(router.partitions()) && connections.len() < top {
         let max = top - connections.len();
         let page = router.call(ListConnections { partition, after, max }).await?;
         connections.extend(page.connections.iter().map(to_json));
         after = page.last;
-        partition += u32::from(after.is_none());
+        if after.is_none() {
+            partition = partition.next();
+        }
     }
     let after = after.as_ref().map_or("", DeviceId::as_str);
     // Without characters that a client would have to encode.
     let next = format!("{partition}-{}", hex::encode(after));
-    let next = (partition < router.partitions()).then_some(next);
+    let next = partition.exists(router.partitions()).then_some(next);
     Ok(json_reply(&json!({ "connections": connections, "continuation": next })))
 }
 
-fn parse_continuation(text: &str) -> Option<(u32, Option<DeviceId>)> {
+fn parse_continuation(text: &str) -> Option<(PartitionId, Option<DeviceId>)> {
     let (partition, after) = text.split_once('-')?;
     let after = String::from_utf8(hex::decode(after).ok()?).ok()?;
     let after = if after.is_empty() { None } else { Some(DeviceId::new(&after).ok()?) };
-    Some((partition.parse().ok()?, after))
+    Some((PartitionId::Device(partition.parse().ok()?), after))
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {

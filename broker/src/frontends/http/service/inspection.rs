@@ -8,7 +8,7 @@ use ironhub_api::requests::inspection::{
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::event::MessageKey;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
@@ -76,8 +76,8 @@ async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
         max: top(call.head.uri.query().unwrap_or_default())?.min(MESSAGES_MAX),
     };
     let partitions = match search.device.as_ref().map(|device| router.partition_of(device)) {
-        Some(partition) => partition..partition + 1,
-        None => 0..router.partitions(),
+        Some(partition) => vec![partition],
+        None => PartitionId::devices(router.partitions()).collect(),
     };
     let mut results = stream::iter(partitions)
         .map(|partition| router.call(FindMessages { partition, search: search.clone() }))

@@ -10,6 +10,7 @@ use ironhub_api::requests::registry::{CountRegistry, RunQuery};
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::Content;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use serde_json::Value;
 
@@ -202,7 +203,7 @@ async fn lock_out(call: Call<'_>) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
     let keep = parameter(call.head, "keep").unwrap_or_default();
     let keep = keep.split(',').map(|node| number("each node in keep", node));
-    let keep = Vec::from_iter(keep.collect::<Result<BTreeSet<u64>, _>>()?);
+    let keep = Vec::from_iter(keep.collect::<Result<BTreeSet<NodeId>, _>>()?);
     let locked_out = Some(cluster.lock_out(&keep).await?);
     share_files(call.context, cluster).await?;
     typed_reply(&KeyList { locked_out, ..state(call.context, cluster).await? })

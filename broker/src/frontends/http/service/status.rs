@@ -128,7 +128,7 @@ fn sum_positions(
     // A receiver may have moved to another node.
     let mut latest: Vec<&Position> = own.clone().collect();
     latest.sort_by_key(|position| (position.readers > 0, position.last_active));
-    let latest: BTreeMap<u32, &Position> =
+    let latest: BTreeMap<_, &Position> =
         latest.into_iter().map(|position| (position.partition, position)).collect();
     let oldest = latest.values().filter_map(|position| position.oldest).min();
     DestinationStatus {

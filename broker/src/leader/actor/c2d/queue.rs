@@ -12,7 +12,7 @@ pub(super) fn load_queue(
     context: &PartitionContext,
     identity: &IdentityId,
 ) -> Result<Queue, HubError> {
-    context.read(|store, group| records::c2d_queue(store, group, identity))
+    context.read(|store, partition| records::c2d_queue(store, partition, identity))
 }
 
 pub(super) fn load_message(
@@ -20,7 +20,8 @@ pub(super) fn load_message(
     identity: &IdentityId,
     entry: &Entry,
 ) -> Result<Option<C2dMessage>, HubError> {
-    context.read(|store, group| records::c2d_message(store, group, identity, entry.sequence))
+    context
+        .read(|store, partition| records::c2d_message(store, partition, identity, entry.sequence))
 }
 
 /// Whether the message can be locked now.

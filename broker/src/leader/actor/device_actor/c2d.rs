@@ -131,8 +131,9 @@ impl DeviceActor {
     fn name_lock(&self, module: Option<&ModuleId>, lock: LockToken) -> Option<String> {
         let identity = self.identities.id(module);
         let context = self.identities.context();
-        let queue =
-            context.read(|store, group| records::c2d_queue(store, group, &identity)).ok()?;
+        let queue = context
+            .read(|store, partition| records::c2d_queue(store, partition, &identity))
+            .ok()?;
         let entry =
             queue.entries.iter().find(|entry| entry.lock.is_some_and(|held| held.token == lock))?;
         Some(name_message(entry.message_id.as_deref(), entry.sequence))

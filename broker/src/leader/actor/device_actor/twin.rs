@@ -36,7 +36,8 @@ impl DeviceActor {
         let context = self.identities.context();
         let identity = self.identities.id(module.as_ref());
         // The request itself reports a twin that cannot be read.
-        let stored = context.read(|store, group| records::twin_bytes(store, group, &identity));
+        let stored =
+            context.read(|store, partition| records::twin_bytes(store, partition, &identity));
         match context.facts().condition.twin_turns.enqueue(group, stored.unwrap_or(0), patch) {
             None => work(self, module, None, ctx),
             Some(turn) => ctx.wait(

@@ -51,6 +51,8 @@ impl DeviceActor {
 
     fn load_uploads(&self) -> Result<Vec<UploadTicket>, HubError> {
         let device = self.identities.device_id();
-        self.identities.context().read(|store, group| records::uploads(store, group, device))
+        self.identities
+            .context()
+            .read(|store, partition| records::uploads(store, partition, device))
     }
 }

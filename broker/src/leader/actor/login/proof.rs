@@ -130,11 +130,11 @@ pub(crate) fn is_valid(
     let (Some(device), Some(proof)) = (device, Proof::from_mark(mark)) else { return Ok(false) };
     let is_registered = match &identity.module {
         None => proof.is_still_valid(&RegisteredCredentials::device(&device)),
-        Some(id) => {
-            context.read(|store, group| records::module(store, group, &device.id, id))?.is_some_and(
-                |module| proof.is_still_valid(&RegisteredCredentials::module(&module, &device)),
-            )
-        }
+        Some(id) => context
+            .read(|store, partition| records::module(store, partition, &device.id, id))?
+            .is_some_and(|module| {
+                proof.is_still_valid(&RegisteredCredentials::module(&module, &device))
+            }),
     };
     Ok(is_registered && proof.is_backed_by(context.facts()))
 }

@@ -14,7 +14,7 @@ pub(crate) fn load(
     module: Option<&ModuleId>,
 ) -> Result<Option<StoredSession>, HubError> {
     let identity = identities.id(module);
-    identities.context().read(|store, group| records::session(store, group, &identity))
+    identities.context().read(|store, partition| records::session(store, partition, &identity))
 }
 
 /// Encodes the command that replaces or deletes the stored session.

@@ -61,7 +61,7 @@ fn device_of(name: &str) -> IdentityId {
 
 fn version(hub: &TestHub, identity: &IdentityId) -> u64 {
     let context = hub.state.context(&identity.device);
-    let twin = records::twin(context.store(), context.partition().group(), identity).unwrap();
+    let twin = records::twin(context.store(), context.id(), identity).unwrap();
     twin.map_or(1, |twin| twin.desired.version)
 }
 

@@ -3,22 +3,21 @@
 use std::sync::Arc;
 
 use ironhub_api::session::SessionStart;
-use ironhub_cluster::GroupId;
 use ironhub_cluster::placement::partition_of;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
 use crate::hub::test_hub::{Disks, KEY, Sink, TestHub, key_token, run};
 use crate::router::request::ConnectRequest;
 
-const LOST: GroupId = GroupId(2);
+const LOST: PartitionId = PartitionId::Device(1);
 
 fn is_refused<T>(result: Result<T, HubError>) -> bool {
     match result {
         Ok(_) => false,
-        Err(HubError::NoLeader { partition }) if partition == LOST.0 => true,
+        Err(HubError::NoLeader { partition }) if partition == LOST => true,
         Err(error) => panic!("{error}"),
     }
 }
@@ -37,7 +36,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         let hub = TestHub::start_without(Some(LOST), &disks, HubSettings::default()).await;
         let mut refused = 0;
         for name in names {
-            let is_lost = partition_of(name.as_bytes(), 2) + 1 == LOST.0;
+            let is_lost = partition_of(name.as_bytes(), 2) == LOST;
             refused += u32::from(is_lost);
             let identity = IdentityId::device(DeviceId::new(name).unwrap());
             let request = ConnectRequest {
@@ -63,7 +62,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         assert!(is_refused(hub.leader.registry().list_identities(10, None).await));
         assert!(is_refused(hub.leader.queries().counts()));
         let new = DeviceRequest::new(DeviceId::new("new1").unwrap());
-        let is_lost = partition_of(b"new1", 2) + 1 == LOST.0;
+        let is_lost = partition_of(b"new1", 2) == LOST;
         assert_eq!(is_refused(hub.leader.registry().put(PutMode::Create, new).await), is_lost);
     });
 }

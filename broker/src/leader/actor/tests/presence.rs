@@ -39,7 +39,7 @@ fn each_connect_and_disconnect_is_stored_in_order() {
         let down = presence(&hub, false, taken_over.sequence + 1).await;
         let counts = |hub: &TestHub| {
             let context = hub.state.context(&device().device);
-            records::counts(context.store(), context.partition().group()).unwrap()
+            records::counts(context.store(), context.id()).unwrap()
         };
         assert_eq!(counts(&hub).connected, 0);
         hub.leader.registry().delete_identity(&device().device, Some(IfMatch::Any)).await.unwrap();

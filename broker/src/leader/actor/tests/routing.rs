@@ -38,9 +38,9 @@ fn routing(routes: &[(&str, &str, &str)], fallback: bool) -> Routing {
 /// The events of the device's partition in one event log.
 fn events(hub: &TestHub, stream: u32) -> Vec<Event> {
     let context = hub.state.context(&device().device);
-    let group = context.partition().group();
-    let watermark = hub.watermarks.subscribe(group, Stream(stream)).unwrap();
-    let reader = EventReader::new(hub.store.clone(), group, Stream(stream), watermark);
+    let partition = context.id();
+    let watermark = hub.watermarks.subscribe(partition, Stream(stream)).unwrap();
+    let reader = EventReader::new(hub.store.clone(), partition, Stream(stream), watermark);
     reader.read(0, usize::MAX, 1000).unwrap()
 }
 
@@ -231,7 +231,7 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
         // The node stops after the document was changed and before the event was stored. Both ids belong to one
         // partition.
         let names = ["d", "d2", "d3", "d4", "d5"].map(|name| DeviceId::new(name).unwrap());
-        let group_of = |name: &DeviceId| hub.state.context(name).partition().group();
+        let group_of = |name: &DeviceId| hub.state.context(name).id();
         let neighbor =
             names[1..].iter().find(|name| group_of(name) == group_of(&names[0])).unwrap();
         for name in [names[0].as_str(), neighbor.as_str()] {

@@ -1,3 +1,5 @@
+use ironhub_domain::ids::PartitionId;
+
 use super::*;
 
 fn claim(text: &str) -> Claim {
@@ -22,7 +24,7 @@ fn check(arrivals: &str, expected: &str) {
     let mut seats = Vec::new();
     let mut log = Vec::new();
     for arrival in arrivals.split_whitespace() {
-        match enter(&receivers, ReceiverKey::new(0, "$Default", 0), arrival) {
+        match enter(&receivers, ReceiverKey::new(0, "$Default", PartitionId::Device(0)), arrival) {
             Ok(evicted) => {
                 log.push("in".to_owned());
                 for (name, old) in &mut seats {
@@ -64,25 +66,31 @@ fn refuses_a_lower_or_missing_epoch() {
 #[test]
 fn a_dropped_registration_can_be_replaced_by_a_lower_epoch() {
     let receivers = Receivers::default();
-    let registration = enter(&receivers, ReceiverKey::new(0, "g", 0), "a:9").expect("free");
+    let registration =
+        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "a:9").expect("free");
     assert!(
-        enter(&receivers, ReceiverKey::new(0, "G", 0), "b:1").is_err(),
+        enter(&receivers, ReceiverKey::new(0, "G", PartitionId::Device(0)), "b:1").is_err(),
         "names are case-insensitive"
     );
-    assert!(enter(&receivers, ReceiverKey::new(0, "g", 1), "b:1").is_ok());
-    assert!(enter(&receivers, ReceiverKey::new(0, "h", 0), "b:1").is_ok());
-    assert!(enter(&receivers, ReceiverKey::new(1, "g", 0), "b:1").is_ok());
+    assert!(enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(1)), "b:1").is_ok());
+    assert!(enter(&receivers, ReceiverKey::new(0, "h", PartitionId::Device(0)), "b:1").is_ok());
+    assert!(enter(&receivers, ReceiverKey::new(1, "g", PartitionId::Device(0)), "b:1").is_ok());
     drop(registration);
-    assert!(enter(&receivers, ReceiverKey::new(0, "g", 0), "b:1").is_ok());
+    assert!(enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "b:1").is_ok());
 }
 
 #[test]
 fn dropping_a_replaced_receiver_keeps_the_new_one() {
     let receivers = Receivers::default();
-    let old = enter(&receivers, ReceiverKey::new(0, "g", 0), "a:1").expect("free");
-    let mut evicted = enter(&receivers, ReceiverKey::new(0, "g", 0), "b:2").expect("higher");
+    let old =
+        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "a:1").expect("free");
+    let mut evicted =
+        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "b:2").expect("higher");
     drop(old);
-    assert!(enter(&receivers, ReceiverKey::new(0, "g", 0), "c:1").is_err(), "b still owns it");
+    assert!(
+        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "c:1").is_err(),
+        "b still owns it"
+    );
     assert!(evicted.try_recv().is_err());
 }
 
@@ -90,7 +98,7 @@ fn dropping_a_replaced_receiver_keeps_the_new_one() {
 fn the_order_of_admission_decides_at_a_new_leader() {
     for is_late in [false, true] {
         let receivers = Receivers::default();
-        let key = ReceiverKey::new(0, "g", 0);
+        let key = ReceiverKey::new(0, "g", PartitionId::Device(0));
         let early = (!is_late).then(|| receivers.hold(key.clone(), claim("old:1"), (0, 9)));
         let mut new = enter(&receivers, key.clone(), "new:1").expect("an equal epoch");
         let mut old = early.unwrap_or_else(|| receivers.hold(key, claim("old:1"), (0, 9)));
@@ -102,7 +110,7 @@ fn the_order_of_admission_decides_at_a_new_leader() {
 #[test]
 fn five_receivers_remain_when_the_older_ones_register_late() {
     let receivers = Receivers::default();
-    let key = ReceiverKey::new(0, "g", 0);
+    let key = ReceiverKey::new(0, "g", PartitionId::Device(0));
     let mut new = enter(&receivers, key.clone(), "new").expect("free");
     let old = [1, 2, 3, 4, 5].map(|number| receivers.hold(key.clone(), claim("old"), (0, number)));
     assert!(matches!(new.try_recv(), Ok(ReceiverError::TooMany(_))));

@@ -73,7 +73,7 @@ fn the_search_for_a_device_can_continue_after_any_number_of_lookups() {
         target(&hub, "b", vec![module_of("m2")]).await;
         let context = hub.state.context(&device().device);
         let store = context.store();
-        let group = context.partition().group();
+        let partition = context.id();
         let devices = ["a", "d", "e"].map(|id| of(id).device);
         for max in [1, 2, 3, 4, 100] {
             let mut found = Vec::new();
@@ -81,7 +81,7 @@ fn the_search_for_a_device_can_continue_after_any_number_of_lookups() {
             loop {
                 let chunk = crate::leader::query::job_rows::of_devices(
                     store,
-                    group,
+                    partition,
                     &devices,
                     after.as_ref(),
                     max,

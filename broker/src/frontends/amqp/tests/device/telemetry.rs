@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 use ironhub_wire::amqp::frame::{FrameKind, put_frame};
 use ironhub_wire::amqp::message::{BATCH_FORMAT, MessageBuilder};
 use ironhub_wire::amqp::performative::{Close, Detach, End, Performative, Transfer};
@@ -82,7 +83,7 @@ fn accepts_stored_messages_and_reports_errors() {
     check(Telemetry::Stored, BATCH_FORMAT, &message(b"garbage"), "amqp:decode-error");
     check(Telemetry::Busy(3), 0, &message(b"x"), "accepted");
     for error in [
-        HubError::NoLeader { partition: 1 },
+        HubError::NoLeader { partition: PartitionId::Device(1) },
         HubError::OutcomeUnknown,
         HubError::StorageFull,
         HubError::ShuttingDown,
