@@ -149,7 +149,7 @@ fn azure(
         .with_container_name(container)
         .with_access_key(&key.0)
         .with_endpoint(service.clone())
-        .with_http_connector(client(outbound)?)
+        .with_http_connector(client(outbound))
         .with_retry(retries())
         .build()
         .context("upload.storage")?;
@@ -180,7 +180,7 @@ fn s3(
         .with_secret_access_key(&key.0)
         // The bucket must be in the path, because devices get it as the container name.
         .with_virtual_hosted_style_request(false)
-        .with_http_connector(client(outbound)?)
+        .with_http_connector(client(outbound))
         .with_retry(retries())
         .build()
         .context("upload.storage")?;
@@ -194,8 +194,8 @@ fn s3(
     })
 }
 
-fn client(outbound: &Outbound) -> anyhow::Result<ObjectClient> {
-    ObjectClient::new(outbound, CONNECT_TIME_MAX, CALL_TIME_MAX).context("outbound.ca_file")
+fn client(outbound: &Outbound) -> ObjectClient {
+    ObjectClient::new(outbound, CONNECT_TIME_MAX, CALL_TIME_MAX)
 }
 
 fn retries() -> RetryConfig {

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
-use hyper::Request;
+use http_body_util::Full;
 use hyper::header::HOST;
-use hyper_util::rt::TokioIo;
+use hyper::{Request, Uri};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
-use super::ClientError;
+use super::http::{Connector, HttpClient, HttpError};
+use super::{ClientError, Stream};
 
 /// Time limit for a complete response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,32 +18,13 @@ const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Sends a GET request to `address` (`HOST:PORT`). Returns the body of a response with status 200.
 pub async fn get(address: &str, path: &str) -> Result<Bytes, ClientError> {
-    let waited = RESPONSE_TIMEOUT;
-    timeout(waited, exchange(address, path))
-        .await
-        .map_err(|_| ClientError::timeout(address, waited))?
-}
-
-async fn exchange(address: &str, path: &str) -> Result<Bytes, ClientError> {
-    let stream = TcpStream::connect(address)
-        .await
-        .map_err(|source| ClientError::Connect { address: address.to_owned(), source })?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| ClientError::bad_reply(address, error))?;
-    // This task processes the connection. Its errors are returned by the sender.
-    tokio::spawn(connection);
     let request = Request::get(path)
         .header(HOST, address)
-        .body(Empty::<Bytes>::new())
+        .body(Full::default())
         .map_err(|error| ClientError::bad_reply(address, error))?;
-    let reply = sender
-        .send_request(request)
-        .await
-        .map_err(|error| ClientError::bad_reply(address, error))?;
-    let status = reply.status().as_u16();
-    let body = Limited::new(reply.into_body(), RESPONSE_BYTES_MAX).collect().await;
-    let body = body.map_err(|error| ClientError::bad_reply(address, error))?.to_bytes();
+    let http = HttpClient::new(AdminListener(address.to_owned()));
+    let reply = http.fetch(request, RESPONSE_BYTES_MAX, RESPONSE_TIMEOUT).await?;
+    let (status, body) = (reply.status().as_u16(), reply.into_body());
     match status {
         200 => Ok(body),
         _ => Err(ClientError::Refused {
@@ -52,6 +32,23 @@ async fn exchange(address: &str, path: &str) -> Result<Bytes, ClientError> {
             name: "admin listener".into(),
             message: String::from_utf8_lossy(&body).into_owned(),
         }),
+    }
+}
+
+struct AdminListener(String);
+
+impl Connector for AdminListener {
+    type Error = ClientError;
+
+    async fn connect(&self, _: &Uri) -> Result<Box<dyn Stream>, ClientError> {
+        match TcpStream::connect(&self.0).await {
+            Ok(stream) => Ok(Box::new(stream)),
+            Err(source) => Err(ClientError::Connect { address: self.0.clone(), source }),
+        }
+    }
+
+    fn explain(&self, error: HttpError) -> ClientError {
+        ClientError::http(&self.0, error)
     }
 }
 

@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::SendRequest;
 use hyper::{Method, StatusCode};
 use ironhub_api::replies::backups::NewBackup;
-use tokio::time::timeout;
 
+use super::http::{HttpClient, UNLIMITED};
 use super::rest::{Call, RESPONSE_TIMEOUT, header_text, refusal};
-use super::{ClientError, RestClient, blobs};
+use super::tls::HttpsListener;
+use super::{ClientError, RestClient};
 
 /// Interval between the requests of [`BackupReader::keep_alive`]. The hub ends a backup after five minutes without one.
 const KEEP_ALIVE: Duration = Duration::from_secs(60);
@@ -32,7 +31,7 @@ pub struct BackupReader {
     pub disk: HubDisk,
     rest: RestClient,
     path: String,
-    sender: Option<SendRequest<Full<Bytes>>>,
+    http: HttpClient<HttpsListener>,
 }
 
 impl RestClient {
@@ -48,7 +47,7 @@ impl RestClient {
             disk,
             rest: self.clone(),
             path: format!("/backups/{id}"),
-            sender: None,
+            http: HttpClient::with_reuse(self.listener(), UNLIMITED),
         })
     }
 }
@@ -61,34 +60,13 @@ impl BackupReader {
         part: u64,
         bytes_max: usize,
     ) -> Result<Option<Bytes>, ClientError> {
-        let rest = &self.rest;
         let request =
-            rest.request(Call::new(Method::GET, format!("{}/parts/{part}", self.path)))?;
-        let silent = |_| ClientError::timeout(&rest.address.connect_to, RESPONSE_TIMEOUT);
-        let open = self.sender.take().filter(|sender| !sender.is_closed());
-        let exchange = async {
-            let mut sender = match open {
-                Some(sender) => sender,
-                None => blobs::open(&rest.address, &rest.trust).await?,
-            };
-            sender.ready().await.map_err(|error| rest.bad_reply(error))?;
-            let reply =
-                sender.send_request(request).await.map_err(|error| rest.bad_reply(error))?;
-            Ok::<_, ClientError>((sender, reply))
-        };
-        let (sender, reply) = timeout(RESPONSE_TIMEOUT, exchange).await.map_err(silent)??;
-        let (head, frames) = reply.into_parts();
-        let mut frames = Limited::new(frames, bytes_max);
-        let mut body = Vec::new();
+            self.rest.request(Call::new(Method::GET, format!("{}/parts/{part}", self.path)))?;
         // A part may take any time on a slow line, as long as it advances.
-        while let Some(frame) = timeout(RESPONSE_TIMEOUT, frames.frame()).await.map_err(silent)? {
-            if let Some(data) = frame.map_err(|error| rest.bad_reply(error))?.data_ref() {
-                body.extend_from_slice(data);
-            }
-        }
-        self.sender = Some(sender);
+        let (head, body) = self.http.send(request, RESPONSE_TIMEOUT).await?.into_parts();
+        let body = body.read(bytes_max).await?;
         match head.status {
-            StatusCode::OK => Ok(Some(body.into())),
+            StatusCode::OK => Ok(Some(body)),
             StatusCode::NO_CONTENT => Ok(None),
             status => {
                 let name = header_text(&head.headers, "iothub-errorcode").unwrap_or_default();
@@ -108,7 +86,7 @@ impl BackupReader {
             disk: self.disk,
             rest: self.rest.clone(),
             path: self.path.clone(),
-            sender: None,
+            http: HttpClient::new(self.rest.listener()),
         };
         async move {
             loop {

@@ -7,26 +7,23 @@ use std::io::{self, Read};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper::client::conn::http1::SendRequest;
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::header::HOST;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
+use hyper::{Method, Request, StatusCode};
 use serde::Deserialize;
-use tokio::time::timeout;
 
 use super::ClientError;
+use super::http::{HttpClient, ResponseBody, UNLIMITED};
 use super::percent::encode;
 use super::rest::RESPONSE_TIMEOUT;
-use super::tls::{self, Address, Trust};
+use super::tls::{Address, HttpsListener, Trust};
 use crate::percent::decode;
 
 /// Block size of uploads. A blob can have up to 50,000 blocks.
 const BLOCK_BYTES: usize = 4 << 20;
-/// Maximum size of an error response.
-const REFUSAL_BYTES_MAX: usize = 64 * 1024;
+/// Maximum size of a response that is neither a blob nor a page.
+const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 /// Version of the storage protocol.
 const VERSION: &str = "2021-12-02";
 /// Number of entries in a page.
@@ -94,23 +91,14 @@ impl StorageAccount {
 pub struct BlobContainer {
     account: StorageAccount,
     name: String,
-    address: Address,
-    trust: Trust,
-    sender: SendRequest<Full<Bytes>>,
+    http: HttpClient<HttpsListener>,
 }
 
 impl BlobContainer {
-    /// Connects to the storage. The credentials are checked by the first request. `hub` is the address of the hub, which
-    /// is used if the storage belongs to it.
-    pub async fn connect(
-        account: StorageAccount,
-        name: &str,
-        hub: &Address,
-        trust: &Trust,
-    ) -> Result<Self, ClientError> {
-        let address = account.address(Some(hub));
-        let sender = open(&address, trust).await?;
-        Ok(Self { account, name: name.to_owned(), address, trust: trust.clone(), sender })
+    /// Makes no connection yet. `hub` is the address of the hub, which is used if the storage belongs to it.
+    pub fn new(account: StorageAccount, name: &str, hub: &Address, trust: &Trust) -> Self {
+        let listener = HttpsListener::new(&account.address(Some(hub)), trust);
+        Self { account, name: name.to_owned(), http: HttpClient::with_reuse(listener, UNLIMITED) }
     }
 
     /// Returns the URL of the container, with the SAS token.
@@ -120,17 +108,17 @@ impl BlobContainer {
 
     /// Creates the container.
     pub async fn create(&mut self) -> Result<(), ClientError> {
-        self.call(Method::PUT, "", "restype=container", Bytes::new()).await.map(drop)
+        self.call(Method::PUT, "", "restype=container", Bytes::new()).await
     }
 
     /// Deletes the container with all its blobs.
     pub async fn delete(&mut self) -> Result<(), ClientError> {
-        self.call(Method::DELETE, "", "restype=container", Bytes::new()).await.map(drop)
+        self.call(Method::DELETE, "", "restype=container", Bytes::new()).await
     }
 
     /// Deletes a blob.
     pub async fn delete_blob(&mut self, blob: &str) -> Result<(), ClientError> {
-        self.call(Method::DELETE, blob, "", Bytes::new()).await.map(drop)
+        self.call(Method::DELETE, blob, "", Bytes::new()).await
     }
 
     /// Uploads a blob. `progress` is called with the number of bytes sent so far.
@@ -170,25 +158,30 @@ impl BlobContainer {
         blob: &str,
         write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
     ) -> Result<(), BlobTransferError> {
-        let mut body = self.call(Method::GET, blob, "", Bytes::new()).await?.into_body();
-        loop {
-            let frame =
-                timeout(RESPONSE_TIMEOUT, body.frame()).await.map_err(|_| self.timed_out())?;
-            let Some(frame) = frame else { return Ok(()) };
-            let frame = frame.map_err(|error| self.bad_reply(error))?;
-            if let Ok(data) = frame.into_data() {
-                write(&data)?;
-            }
+        let mut body = self.send(Method::GET, blob, "", Bytes::new()).await?;
+        while let Some(piece) = body.next().await? {
+            write(&piece)?;
         }
+        Ok(())
     }
 
     async fn call(
-        &mut self,
+        &self,
         method: Method,
         blob: &str,
         query: &str,
         body: Bytes,
-    ) -> Result<Response<Incoming>, ClientError> {
+    ) -> Result<(), ClientError> {
+        self.send(method, blob, query, body).await?.read(RESPONSE_BYTES_MAX).await.map(drop)
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        blob: &str,
+        query: &str,
+        body: Bytes,
+    ) -> Result<ResponseBody<'_, HttpsListener>, ClientError> {
         let (authority, path) = self.account.parts();
         let slash = if blob.is_empty() { "" } else { "/" };
         let and = if query.is_empty() { "" } else { "&" };
@@ -201,52 +194,14 @@ impl BlobContainer {
             .header("x-ms-version", VERSION)
             .body(Full::new(body))
             .map_err(|error| ClientError::ConnectionString(error.to_string()))?;
-        // The connection can be idle for the duration of a job, and the storage closes idle connections.
-        if self.sender.ready().await.is_err() {
-            self.sender = open(&self.address, &self.trust).await?;
+        let (head, body) = self.http.send(request, RESPONSE_TIMEOUT).await?.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
         }
-        let sent = timeout(RESPONSE_TIMEOUT, self.sender.send_request(request)).await;
-        let reply = sent.map_err(|_| self.timed_out())?.map_err(|error| self.bad_reply(error))?;
-        if reply.status().is_success() {
-            return Ok(reply);
-        }
-        Err(refusal(reply).await)
+        let text = body.read(RESPONSE_BYTES_MAX).await.unwrap_or_default();
+        let code = head.headers.get("x-ms-error-code").and_then(|value| value.to_str().ok());
+        Err(parse_refusal(head.status, code.unwrap_or_default(), &String::from_utf8_lossy(&text)))
     }
-
-    fn timed_out(&self) -> ClientError {
-        ClientError::timeout(&self.address.connect_to, RESPONSE_TIMEOUT)
-    }
-
-    fn bad_reply(&self, reason: impl ToString) -> ClientError {
-        ClientError::bad_reply(&self.address.connect_to, reason)
-    }
-}
-
-pub(super) async fn open(
-    address: &Address,
-    trust: &Trust,
-) -> Result<SendRequest<Full<Bytes>>, ClientError> {
-    let stream = tls::connect(address, trust, &[b"http/1.1"]).await?;
-    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-    let (sender, connection) =
-        handshake.map_err(|error| ClientError::bad_reply(&address.connect_to, error))?;
-    // This task processes the connection. Its errors are returned by the sender.
-    tokio::spawn(connection);
-    Ok(sender)
-}
-
-async fn refusal(reply: Response<Incoming>) -> ClientError {
-    let (head, mut body) = reply.into_parts();
-    let mut text = BytesMut::new();
-    while let Some(Ok(frame)) = body.frame().await {
-        let Ok(data) = frame.into_data() else { continue };
-        if text.len() + data.len() > REFUSAL_BYTES_MAX {
-            break;
-        }
-        text.extend_from_slice(&data);
-    }
-    let code = head.headers.get("x-ms-error-code").and_then(|value| value.to_str().ok());
-    parse_refusal(head.status, code.unwrap_or_default(), &String::from_utf8_lossy(&text))
 }
 
 /// Creates the error for a response of the storage, which is in XML.
@@ -298,10 +253,9 @@ impl BlobContainer {
             encode(prefix),
             encode(marker)
         );
-        let body = self.call(Method::GET, "", &query, Bytes::new()).await?.into_body();
-        let body = timeout(RESPONSE_TIMEOUT, Limited::new(body, PAGE_BYTES_MAX).collect()).await;
-        let body = body.map_err(|_| self.timed_out())?.map_err(|error| self.bad_reply(error))?;
-        parse(&body.to_bytes()).map_err(|error| self.bad_reply(error))
+        let body = self.send(Method::GET, "", &query, Bytes::new()).await?;
+        let page = body.read(PAGE_BYTES_MAX).await?;
+        parse(&page).map_err(|error| self.http.connector().bad_reply(error))
     }
 }
 

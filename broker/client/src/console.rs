@@ -1,21 +1,21 @@
 //! Passes the requests of a browser on to a hub, as a session of the console.
 
-use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1::{self, SendRequest};
+use http_body_util::Full;
 use hyper::header::{COOKIE, HOST};
 use hyper::http::request::Parts;
 use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
 use ironhub_domain::console::{ConsoleSession, OidcSettings, Role, SESSION_COOKIE};
 use ironhub_domain::time::UnixMs;
 
+use super::http::{HttpClient, UNLIMITED};
 use super::rest::{HUB_ID_HEADER, RESPONSE_BYTES_MAX};
 use super::sas::expiry_from_now;
-use super::{ClientError, RestClient, tls};
+use super::tls::HttpsListener;
+use super::{ClientError, RestClient};
 
 /// The hub closes a connection that is idle for 30 s.
 const IDLE_TIME: Duration = Duration::from_secs(10);
@@ -26,7 +26,7 @@ const HEADERS: [&str; 5] =
 /// Open connections to a hub, because a page sends several requests each second.
 #[derive(Default)]
 pub struct Forwarder {
-    idle: Mutex<Vec<(Instant, SendRequest<Full<Bytes>>)>>,
+    http: Mutex<Option<Arc<HttpClient<HttpsListener>>>>,
 }
 
 impl Forwarder {
@@ -39,31 +39,14 @@ impl Forwarder {
         body: Bytes,
     ) -> Result<Response<Bytes>, ClientError> {
         let request = prepare(hub, head, body)?;
-        let mut sender = match self.take_idle() {
-            Some(sender) => sender,
-            None => {
-                let stream = tls::connect(&hub.address, &hub.trust, &[b"http/1.1"]).await?;
-                let connected = http1::handshake(TokioIo::new(stream)).await;
-                let (sender, connection) = connected.map_err(|error| hub.bad_reply(error))?;
-                tokio::spawn(connection);
-                sender
-            }
-        };
-        let response = sender.send_request(request).await.map_err(|error| hub.bad_reply(error))?;
-        let (head, body) = response.into_parts();
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| hub.bad_reply(error))?.to_bytes();
-        if let Ok(mut idle) = self.idle.lock() {
-            idle.push((Instant::now(), sender));
-        }
-        Ok(Response::from_parts(head, body))
+        self.client_for(hub.listener()).fetch(request, RESPONSE_BYTES_MAX, UNLIMITED).await
     }
 
-    fn take_idle(&self) -> Option<SendRequest<Full<Bytes>>> {
-        let mut idle = self.idle.lock().ok()?;
-        idle.retain(|(since, sender)| since.elapsed() < IDLE_TIME && !sender.is_closed());
-        let index = idle.iter().rposition(|(_, sender)| sender.is_ready())?;
-        Some(idle.remove(index).1)
+    /// The address of the hub can change between requests.
+    fn client_for(&self, listener: HttpsListener) -> Arc<HttpClient<HttpsListener>> {
+        let mut http = self.http.lock().unwrap_or_else(PoisonError::into_inner);
+        http.take_if(|http| *http.connector() != listener);
+        http.get_or_insert_with(|| Arc::new(HttpClient::with_reuse(listener, IDLE_TIME))).clone()
     }
 }
 

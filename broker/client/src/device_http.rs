@@ -1,19 +1,16 @@
 //! HTTPS client of a device (device-protocols.md 4): sends telemetry, and polls for cloud-to-device messages. It uses one
 //! connection and sends one request at a time.
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
-use hyper::client::conn::http1::SendRequest;
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, ETAG, HOST, HeaderName, HeaderValue};
 use hyper::http::response::Parts;
 use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use tokio::time::timeout;
 
+use super::http::{HttpClient, UNLIMITED};
 use super::percent::encode;
 use super::rest::{API_VERSION, RESPONSE_TIMEOUT, header_text, refusal};
-use super::tls::{self, Address, Trust};
+use super::tls::{Address, HttpsListener, Trust};
 use super::{ClientError, DeviceConnectionString};
 
 /// Maximum size of a response. Messages have up to 64 KiB.
@@ -24,9 +21,8 @@ const PROPERTY_PREFIX: &str = "iothub-app-";
 /// HTTPS connection of a device.
 #[derive(Debug)]
 pub struct DeviceHttp {
-    sender: SendRequest<Full<Bytes>>,
+    http: HttpClient<HttpsListener>,
     account: DeviceConnectionString,
-    address: String,
 }
 
 /// A received cloud-to-device message. The hub has locked it for this device.
@@ -43,20 +39,10 @@ pub struct LockedMessage {
 }
 
 impl DeviceHttp {
-    /// Connects to the hub. The key is checked by the first request.
-    pub async fn connect(
-        account: &DeviceConnectionString,
-        address: &Address,
-        trust: &Trust,
-    ) -> Result<Self, ClientError> {
-        let stream = tls::connect(address, trust, &[b"http/1.1"]).await?;
-        let address = address.connect_to.clone();
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) =
-            handshake.map_err(|error| ClientError::bad_reply(&address, error))?;
-        // This task processes the connection. Its errors are returned by the sender.
-        tokio::spawn(connection);
-        Ok(Self { sender, account: account.clone(), address })
+    /// Makes no connection yet.
+    pub fn new(account: &DeviceConnectionString, address: &Address, trust: &Trust) -> Self {
+        let http = HttpClient::with_reuse(HttpsListener::new(address, trust), UNLIMITED);
+        Self { http, account: account.clone() }
     }
 
     /// Sends a telemetry message. `system` contains pairs of header name and value, such as `iothub-messageid`.
@@ -92,7 +78,7 @@ impl DeviceHttp {
             .trim_matches('"')
             .to_owned();
         if lock.is_empty() {
-            return Err(self.bad_reply("ETag of the message is missing"));
+            return Err(self.http.connector().bad_reply("ETag of the message is missing"));
         }
         let properties = head
             .headers
@@ -136,37 +122,13 @@ impl DeviceHttp {
         &mut self,
         request: Request<Full<Bytes>>,
     ) -> Result<(Parts, Bytes), ClientError> {
-        let timed_out = ClientError::timeout(&self.address, RESPONSE_TIMEOUT);
-        let exchange = async {
-            let reply = self.sender.send_request(request).await;
-            let (head, body) = reply.map_err(|error| self.bad_reply(error))?.into_parts();
-            let body = self.read(body).await?;
-            if head.status.is_success() {
-                return Ok((head, body));
-            }
-            let name = head.headers.get("iothub-errorcode").and_then(|value| value.to_str().ok());
-            Err(refusal(head.status.as_u16(), name.unwrap_or_default(), &body))
-        };
-        timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or(Err(timed_out))
-    }
-
-    async fn read(&self, mut body: Incoming) -> Result<Bytes, ClientError> {
-        let mut read = BytesMut::new();
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| self.bad_reply(error))?;
-            let Ok(data) = frame.into_data() else { continue };
-            if read.len() + data.len() > RESPONSE_BYTES_MAX {
-                return Err(
-                    self.bad_reply(format!("response longer than {RESPONSE_BYTES_MAX} bytes"))
-                );
-            }
-            read.extend_from_slice(&data);
+        let reply = self.http.fetch(request, RESPONSE_BYTES_MAX, RESPONSE_TIMEOUT).await?;
+        let (head, body) = reply.into_parts();
+        if head.status.is_success() {
+            return Ok((head, body));
         }
-        Ok(read.freeze())
-    }
-
-    fn bad_reply(&self, reason: impl ToString) -> ClientError {
-        ClientError::bad_reply(&self.address, reason)
+        let name = header_text(&head.headers, "iothub-errorcode").unwrap_or_default();
+        Err(refusal(head.status.as_u16(), &name, &body))
     }
 }
 

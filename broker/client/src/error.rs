@@ -4,6 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::http::HttpError;
+
 /// Error of a request to the hub.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
@@ -99,6 +101,13 @@ impl ClientError {
 
     pub(crate) fn timeout(address: &str, waited: Duration) -> Self {
         Self::Timeout { address: address.to_owned(), waited }
+    }
+
+    pub(crate) fn http(address: &str, error: HttpError) -> Self {
+        match error {
+            HttpError::Timeout(waited) => Self::timeout(address, waited),
+            error => Self::bad_reply(address, error),
+        }
     }
 
     /// Whether the request may succeed later, for example after an election. A change may have been applied nevertheless.

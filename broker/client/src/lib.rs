@@ -5,7 +5,8 @@
 //! [`rest`] sends requests. [`identities`], [`twins`], [`queries`], [`messages`], [`jobs`], [`transfers`], [`certificates`],
 //! [`configurations`], [`routing`] and [`hub`] are the operations of back ends, and [`cluster`] those of administrators. [`blobs`] reads and writes the hub's own
 //! storage. [`device_http`] is the HTTPS endpoint for devices, and [`websocket`] carries MQTT and AMQP over the HTTPS port.
-//! [`amqp`] is the AMQP client, and [`admin`] reads from the admin listener of a node.
+//! [`amqp`] is the AMQP client, and [`admin`] reads from the admin listener of a node. All HTTP requests, also those of
+//! the hub itself, use [`http`].
 //!
 //! Two modules need files of the hub and therefore its machine: [`storage_key`] signs URLs of the hub's storage, and
 //! [`atomic_file`] replaces files such as its key.
@@ -24,6 +25,7 @@ pub mod container_name;
 pub mod device_http;
 mod diagnostics;
 pub mod error;
+pub mod http;
 pub mod hub;
 pub mod identities;
 mod inspection;

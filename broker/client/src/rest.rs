@@ -2,21 +2,19 @@
 
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use http_body_util::{BodyExt, Full};
-use hyper::body::Incoming;
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderName, HeaderValue, IF_MATCH};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
 
 use super::ClientError;
 use super::connection_string::ServiceConnectionString;
+use super::http::HttpClient;
 use super::percent::encode;
 use super::sas::{KeyForm, expiry_from_now, token};
-use super::tls::{self, Address, Trust};
+use super::tls::{Address, HttpsListener, Trust};
 
 /// API version of all requests. The hub accepts any version.
 pub(super) const API_VERSION: &str = "2021-04-12";
@@ -109,12 +107,12 @@ impl RestClient {
 
     pub(super) async fn call(&self, call: Call) -> Result<ApiResponse, ClientError> {
         let waited = RESPONSE_TIMEOUT + call.wait_time;
-        let request = self.request(call)?;
-        let stream = tls::connect(&self.address, &self.trust, &[b"http/1.1"]).await?;
-        let exchange = self.exchange(TokioIo::new(stream), request);
-        timeout(waited, exchange)
-            .await
-            .map_err(|_| ClientError::timeout(&self.address.connect_to, waited))?
+        let http = HttpClient::new(self.listener());
+        self.read(http.fetch(self.request(call)?, RESPONSE_BYTES_MAX, waited).await?)
+    }
+
+    pub(super) fn listener(&self) -> HttpsListener {
+        HttpsListener::new(&self.address, &self.trust)
     }
 
     /// Sends a request whose reply has the type `T`.
@@ -149,36 +147,8 @@ impl RestClient {
             .map_err(|error| ClientError::ConnectionString(error.to_string()))
     }
 
-    async fn exchange<IO>(
-        &self,
-        io: IO,
-        request: Request<Full<Bytes>>,
-    ) -> Result<ApiResponse, ClientError>
-    where
-        IO: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
-    {
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(io)
-            .await
-            .map_err(|error| self.bad_reply(error))?;
-        // This task processes the connection. Its errors are returned by the sender.
-        tokio::spawn(connection);
-        let reply = sender.send_request(request).await.map_err(|error| self.bad_reply(error))?;
-        self.read(reply).await
-    }
-
-    async fn read(&self, reply: Response<Incoming>) -> Result<ApiResponse, ClientError> {
-        let (head, mut body) = reply.into_parts();
-        let mut text = BytesMut::new();
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| self.bad_reply(error))?;
-            let Ok(data) = frame.into_data() else { continue };
-            if text.len() + data.len() > RESPONSE_BYTES_MAX {
-                return Err(
-                    self.bad_reply(format!("response longer than {RESPONSE_BYTES_MAX} bytes"))
-                );
-            }
-            text.extend_from_slice(&data);
-        }
+    fn read(&self, reply: Response<Bytes>) -> Result<ApiResponse, ClientError> {
+        let (head, text) = reply.into_parts();
         if head.status == StatusCode::MISDIRECTED_REQUEST && self.hub_id.is_some() {
             return Err(ClientError::OtherHub { address: self.address.connect_to.clone() });
         }

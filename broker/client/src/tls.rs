@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::Uri;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
@@ -14,6 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::ClientError;
+use super::http::{Connector, HttpError};
 
 /// Time limit for the TCP connection, and for the TLS handshake.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
@@ -59,53 +61,52 @@ pub async fn connect(
         .map_err(|source| ClientError::Connect { address: address.connect_to.clone(), source })?;
     // Requests are small and wait for a response, so Nagle's algorithm would only delay them.
     let _ = tcp.set_nodelay(true);
-    handshake(tcp, &address.host, trust, alpn).await
+    let host = &address.host;
+    let tls = TlsConnector::from(Arc::new(client_config(trust, alpn)?));
+    let name = ServerName::try_from(host.clone())
+        .map_err(|_| ClientError::ConnectionString(format!("{host:?} is not a host name")))?;
+    let peer = tcp.peer_addr().map_or_else(|_| host.clone(), |peer| peer.to_string());
+    timeout(CONNECT_TIME_MAX, tls.connect(name, tcp))
+        .await
+        .map_err(|_| ClientError::timeout(&peer, CONNECT_TIME_MAX))?
+        .map_err(|error| ClientError::Tls {
+            host: host.clone(),
+            address: peer,
+            reason: explain(&error, trust),
+        })
 }
 
-/// Performs the TLS handshake on an existing connection. The certificate of the server must be valid for `host`.
-pub async fn handshake(
-    tcp: TcpStream,
-    host: &str,
-    trust: &Trust,
-    alpn: &[&[u8]],
-) -> Result<TlsStream<TcpStream>, ClientError> {
-    Connector::new(trust, alpn)?.handshake(tcp, host).await
-}
-
-/// Performs many handshakes. It reads the certificate authorities only once, and resumes sessions.
-#[derive(Debug)]
-pub struct Connector {
-    config: Arc<ClientConfig>,
+/// The HTTPS listener of a hub. Requests to it have a path instead of a URL.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct HttpsListener {
+    address: Address,
     trust: Trust,
 }
 
-impl Connector {
-    /// Reads the certificate authorities. `alpn` can be empty.
-    pub fn new(trust: &Trust, alpn: &[&[u8]]) -> Result<Self, ClientError> {
-        Ok(Self { config: Arc::new(client_config(trust, alpn)?), trust: trust.clone() })
+impl HttpsListener {
+    pub(crate) fn new(address: &Address, trust: &Trust) -> Self {
+        Self { address: address.clone(), trust: trust.clone() }
     }
 
-    /// Like [`handshake`].
-    pub async fn handshake(
-        &self,
-        tcp: TcpStream,
-        host: &str,
-    ) -> Result<TlsStream<TcpStream>, ClientError> {
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| ClientError::ConnectionString(format!("{host:?} is not a host name")))?;
-        let address = tcp.peer_addr().map_or_else(|_| host.to_owned(), |peer| peer.to_string());
-        timeout(CONNECT_TIME_MAX, TlsConnector::from(self.config.clone()).connect(name, tcp))
-            .await
-            .map_err(|_| ClientError::timeout(&address, CONNECT_TIME_MAX))?
-            .map_err(|error| ClientError::Tls {
-                host: host.to_owned(),
-                address,
-                reason: explain(&error, &self.trust),
-            })
+    pub(crate) fn bad_reply(&self, reason: impl ToString) -> ClientError {
+        ClientError::bad_reply(&self.address.connect_to, reason)
     }
 }
 
-fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, ClientError> {
+impl Connector for HttpsListener {
+    type Error = ClientError;
+
+    async fn connect(&self, _: &Uri) -> Result<Box<dyn Stream>, ClientError> {
+        Ok(Box::new(connect(&self.address, &self.trust, &[b"http/1.1"]).await?))
+    }
+
+    fn explain(&self, error: HttpError) -> ClientError {
+        ClientError::http(&self.address.connect_to, error)
+    }
+}
+
+/// Reads the certificate authorities. `alpn` can be empty.
+pub fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, ClientError> {
     let mut roots = RootCertStore::empty();
     if let Some(path) = &trust.ca_file {
         let added = add_pem(&mut roots, path)

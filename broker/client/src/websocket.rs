@@ -2,7 +2,8 @@
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use http_body_util::Empty;
+use bytes::Bytes;
+use http_body_util::Full;
 use hyper::header::{
     CONNECTION, HOST, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL,
     SEC_WEBSOCKET_VERSION, UPGRADE,
@@ -13,14 +14,12 @@ use hyper_util::rt::TokioIo;
 use ironhub_wire::websocket::{CloseCode, Decoder, client_frames};
 use ring::digest;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, duplex, split};
-use tokio::net::TcpStream;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
-use tokio_rustls::client::TlsStream;
 
 use super::ClientError;
+use super::http::HttpClient;
 use super::rest::RESPONSE_TIMEOUT;
-use super::tls::{self, Address, Stream, Trust};
+use super::tls::{Address, HttpsListener, Stream, Trust};
 
 /// WebSocket endpoint of the hub. With this parameter, the hub does not request a client certificate (device-protocols.md
 /// 2.13).
@@ -37,19 +36,15 @@ pub async fn connect(
     trust: &Trust,
     subprotocol: &'static str,
 ) -> Result<DuplexStream, ClientError> {
-    let stream = tls::connect(address, trust, &[b"http/1.1"]).await?;
-    let waited = RESPONSE_TIMEOUT;
-    let websocket = timeout(waited, open(stream, address, subprotocol))
-        .await
-        .map_err(|_| ClientError::timeout(&address.connect_to, waited))??;
+    let websocket = open(address, trust, subprotocol).await?;
     let (ours, local) = duplex(BUFFER_BYTES);
     tokio::spawn(forward(websocket, local));
     Ok(ours)
 }
 
 async fn open(
-    stream: TlsStream<TcpStream>,
     address: &Address,
+    trust: &Trust,
     subprotocol: &'static str,
 ) -> Result<TokioIo<Upgraded>, ClientError> {
     let peer = &address.connect_to;
@@ -61,15 +56,10 @@ async fn open(
         .header(SEC_WEBSOCKET_VERSION, "13")
         .header(SEC_WEBSOCKET_KEY, &key)
         .header(SEC_WEBSOCKET_PROTOCOL, subprotocol)
-        .body(Empty::<&[u8]>::new())
+        .body(Full::<Bytes>::default())
         .map_err(|error| ClientError::ConnectionString(error.to_string()))?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| ClientError::bad_reply(peer, error))?;
-    // This task processes the connection until the upgrade. Its errors are returned by the sender.
-    tokio::spawn(connection.with_upgrades());
-    let reply =
-        sender.send_request(request).await.map_err(|error| ClientError::bad_reply(peer, error))?;
+    let http = HttpClient::new(HttpsListener::new(address, trust));
+    let mut reply = http.send(request, RESPONSE_TIMEOUT).await?;
     if reply.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Err(ClientError::bad_reply(
             peer,
@@ -80,8 +70,9 @@ async fn open(
     {
         return Err(ClientError::bad_reply(peer, "invalid Sec-WebSocket-Accept header"));
     }
-    let upgraded =
-        hyper::upgrade::on(reply).await.map_err(|error| ClientError::bad_reply(peer, error))?;
+    let upgraded = hyper::upgrade::on(&mut reply)
+        .await
+        .map_err(|error| ClientError::bad_reply(peer, error))?;
     Ok(TokioIo::new(upgraded))
 }
 

@@ -21,14 +21,7 @@ const PART_BYTES: usize = 32 << 20;
 const RANGE_BYTES: usize = 4 << 20;
 /// Without other credentials, the library asks the metadata service of EC2 at this address.
 const METADATA_SERVICE: &str = "169.254.169.254";
-/// Words in an error, and the usual solution.
-const HINTS: [(&str, &str); 2] = [
-    ("certificate", "; if the storage has its own certificate authority, add --outbound-ca-file"),
-    (
-        "403 Forbidden",
-        "; the credentials must permit to read, write, list and delete in the whole bucket or container",
-    ),
-];
+const FORBIDDEN_HINT: &str = "; the credentials must permit to read, write, list and delete in the whole bucket or container";
 
 struct BucketFolder {
     bucket: Bucket,
@@ -111,7 +104,7 @@ fn explain(error: impl Into<anyhow::Error>) -> io::Error {
         let code = xml.split("<Code>").nth(1).and_then(|rest| rest.split('<').next());
         text = format!("{start}{}", code.unwrap_or_default());
     }
-    let hint = HINTS.iter().find(|(words, _)| text.contains(words)).map_or("", |(_, hint)| hint);
+    let hint = if text.contains("403 Forbidden") { FORBIDDEN_HINT } else { "" };
     let words = text.split(' ').map(|word| match word.split_once('?') {
         Some((address, _)) if address.contains("://") => address,
         _ => word,

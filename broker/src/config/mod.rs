@@ -31,8 +31,7 @@ use std::time::Duration;
 
 use ironhub_cluster::partition::limits::SYNC_INTERVAL;
 use ironhub_traces::Collector;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 
 use crate::blob::{StorageSettings, UploadStorage};
 use crate::net::admission::Limits;
@@ -201,15 +200,6 @@ fn cores() -> usize {
 fn outbound(allow: Option<Vec<String>>, ca_file: Option<PathBuf>) -> Result<Outbound, ConfigError> {
     let networks = Networks::parse(allow.unwrap_or_default())
         .map_err(|error| ConfigError(format!("outbound.allow: {error}")))?;
-    if let Some(path) = &ca_file {
-        let wrong = |why: &dyn std::fmt::Display| {
-            ConfigError(format!("outbound.ca_file: {}: {why}", path.display()))
-        };
-        let pem = std::fs::read(path).map_err(|error| wrong(&error))?;
-        if !CertificateDer::pem_slice_iter(&pem).any(|certificate| certificate.is_ok()) {
-            return Err(wrong(&"file contains no certificate"));
-        }
-    }
     Outbound::new(networks, ca_file)
         .map_err(|error| ConfigError(format!("outbound.ca_file: {error}")))
 }

@@ -42,7 +42,7 @@ impl AzureContainer {
             .with_container_name(url.container.as_str())
             .with_endpoint(endpoint)
             .with_config(AzureConfigKey::SasKey, url.query.as_str())
-            .with_http_connector(client(outbound)?)
+            .with_http_connector(client(outbound))
             .with_retry(retries())
             .build()
             .map_err(to_blob_error)?;
@@ -143,9 +143,8 @@ impl Writer {
     }
 }
 
-pub(super) fn client(outbound: &Outbound) -> Result<ObjectClient, BlobError> {
+pub(super) fn client(outbound: &Outbound) -> ObjectClient {
     ObjectClient::new(outbound, CONNECT_TIME_MAX, STALL_TIME)
-        .map_err(|error| BlobError::Remote(error.to_string()))
 }
 
 pub(super) fn retries() -> RetryConfig {

@@ -26,7 +26,7 @@ impl Bucket {
     /// token. Also returns the path in the bucket. Makes no connection.
     pub fn open(url: &str, outbound: &Outbound) -> anyhow::Result<(Self, String)> {
         let outbound = &outbound.to_any_address();
-        let client = client(outbound)?;
+        let client = client(outbound);
         if let Some(address) = url.strip_prefix("s3://") {
             let (bucket, path) = address.split_once('/').unwrap_or((address, ""));
             let builder =

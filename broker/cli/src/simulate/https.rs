@@ -56,7 +56,7 @@ impl Https {
         trust: &Trust,
         identity: &Identity,
     ) -> Result<Self, Failure> {
-        let mut http = DeviceHttp::connect(&identity.account, address, trust).await?;
+        let mut http = DeviceHttp::new(&identity.account, address, trust);
         let first = http.receive().await?;
         let poll = Some(Instant::now() + POLL_INTERVAL);
         let (requests, request_receiver) = mpsc::channel(REQUESTS_MAX);

@@ -282,6 +282,6 @@ impl AccountArgs {
             None => Trust { ca_file: selection.ca_file(None) },
         };
         let address = account.address(address);
-        Ok(BlobContainer::connect(account, container, &address, &trust).await?)
+        Ok(BlobContainer::new(account, container, &address, &trust))
     }
 }

@@ -51,7 +51,7 @@ impl TransferArgs {
         })?;
         let account = StorageAccount::parse(text)?;
         let name = format!("transfer-{}", Uuid::from_bytes(rand::random()));
-        let mut container = BlobContainer::connect(account, &name, &hub.https, &hub.trust).await?;
+        let mut container = BlobContainer::new(account, &name, &hub.https, &hub.trust);
         container.create().await?;
         Ok(container)
     }

@@ -2,8 +2,8 @@
 //!
 //! Services choose the addresses, so a request may reach only public addresses and the networks in the setting
 //! `outbound.allow`. The address is checked after the host name was resolved, and the connection goes to the checked
-//! address. Redirects and the proxy settings of the environment are ignored, because both would connect to an address
-//! that was not checked. All outbound requests must use this module.
+//! address. The client ignores redirects and the proxy settings of the environment, because both would connect to an
+//! address that was not checked. All outbound requests must use [`Outbound`] as the connector of their client.
 
 mod networks;
 #[cfg(feature = "cloud-storage")]
@@ -14,32 +14,47 @@ mod progress;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use hyper::Uri;
+use ironhub_client::http::{Connector, HttpError};
+use ironhub_client::tls::client_config;
+use ironhub_client::{ClientError, Stream, Trust};
+use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
 
-use ironhub_client::tls::Trust;
 pub use networks::{InvalidNetwork, Networks};
 #[cfg(feature = "cloud-storage")]
 pub use objects::ObjectClient;
 
-/// Limit for resolving a name and connecting to it, together.
+/// The header `User-Agent` of outbound requests.
+pub const USER_AGENT_VALUE: &str = concat!("ironhub/", env!("CARGO_PKG_VERSION"));
+/// Default limit for resolving a name, connecting to it and the TLS handshake, together.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(15);
+/// Time that each address of a host gets, also if there are many.
+const ADDRESS_TIME_MIN: Duration = Duration::from_secs(2);
+const ALPN: &[&[u8]] = &[b"http/1.1"];
 
 /// The rules and certificate authorities of outbound requests. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub struct Outbound {
     networks: Networks,
-    trust: Trust,
-    /// The content of the PEM file in `trust`.
-    authorities: Option<Arc<[u8]>>,
+    /// Replaces [`CONNECT_TIME_MAX`].
+    connect_time: Option<Duration>,
+    /// Without a file of authorities, it is set by the first use of TLS. `None` if the system has no authorities.
+    tls: Arc<OnceLock<Option<Arc<ClientConfig>>>>,
 }
 
-/// Why a connection could not be made.
+/// Why an outbound request has failed. It never contains the URL, which can have a token.
 #[derive(Debug, thiserror::Error)]
-pub enum ConnectError {
+pub enum OutboundError {
+    /// The URL has another scheme, or no host.
+    #[error("the URL must be an HTTP or HTTPS URL")]
+    Url,
     /// The host has only addresses that outbound requests may not reach.
     #[error(
         "{host}: {address} is not a public address; to allow it, start the hub with --outbound-allow {address} \
@@ -51,7 +66,19 @@ pub enum ConnectError {
         /// The first of its addresses.
         address: IpAddr,
     },
-    /// Resolving or connecting failed.
+    /// The certificate of the server has an unknown issuer.
+    #[error(
+        "{host}: its certificate is not signed by a trusted authority; to trust a private one, set --outbound-ca-file \
+         (outbound.ca_file)"
+    )]
+    Untrusted {
+        /// The host in the URL.
+        host: String,
+    },
+    /// The server has sent no valid response.
+    #[error(transparent)]
+    Http(HttpError),
+    /// Resolving, connecting or the TLS handshake failed.
     #[error("{host}: {source}")]
     Io {
         /// The host in the URL.
@@ -61,7 +88,7 @@ pub enum ConnectError {
     },
 }
 
-impl ConnectError {
+impl OutboundError {
     fn io(host: &str, source: io::Error) -> Self {
         Self::Io { host: host.to_owned(), source }
     }
@@ -69,9 +96,12 @@ impl ConnectError {
 
 impl Outbound {
     /// Reads the additional certificate authorities, a PEM file.
-    pub fn new(networks: Networks, ca_file: Option<PathBuf>) -> io::Result<Self> {
-        let authorities = ca_file.as_ref().map(std::fs::read).transpose()?.map(Arc::from);
-        Ok(Self { networks, trust: Trust { ca_file }, authorities })
+    pub fn new(networks: Networks, ca_file: Option<PathBuf>) -> Result<Self, ClientError> {
+        let tls = match ca_file {
+            Some(_) => OnceLock::from(Some(Arc::new(client_config(&Trust { ca_file }, ALPN)?))),
+            None => OnceLock::new(),
+        };
+        Ok(Self { networks, connect_time: None, tls: Arc::new(tls) })
     }
 
     /// Returns the same certificate authorities without a limit on addresses, for servers that the hub's own settings
@@ -80,41 +110,92 @@ impl Outbound {
         Self { networks: Networks::Any, ..self.clone() }
     }
 
-    /// The certificate authorities of TLS connections.
-    pub fn trust(&self) -> &Trust {
-        &self.trust
+    /// Connects to a permitted address of the host. The addresses share `time_limit`, so that a silent one does not hide the
+    /// others.
+    async fn connect_tcp(
+        &self,
+        host: &str,
+        port: u16,
+        time_limit: Duration,
+    ) -> Result<TcpStream, OutboundError> {
+        let addresses = self.resolve(host, port).await?;
+        let share = time_limit.div_f32(addresses.len() as f32).max(ADDRESS_TIME_MIN);
+        let mut failure = io::ErrorKind::TimedOut.into();
+        for address in addresses {
+            match timeout(share, TcpStream::connect(address)).await {
+                Ok(Ok(stream)) => {
+                    // Requests are small and callers wait for them, so they are sent without delay.
+                    let _ = stream.set_nodelay(true);
+                    return Ok(stream);
+                }
+                Ok(Err(error)) => failure = error,
+                Err(_) => {}
+            }
+        }
+        Err(OutboundError::io(host, failure))
     }
 
-    /// Connects to a permitted address of the host. An IPv6 address may be in brackets.
-    pub async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, ConnectError> {
-        let connected = timeout(CONNECT_TIME_MAX, async {
-            let addresses = self.resolve(host, port).await?;
-            TcpStream::connect(&*addresses).await.map_err(|source| ConnectError::io(host, source))
-        });
-        let stream = connected
-            .await
-            .map_err(|_| ConnectError::io(host, io::ErrorKind::TimedOut.into()))??;
-        // Requests are small and callers wait for them, so they are sent without delay.
-        let _ = stream.set_nodelay(true);
-        Ok(stream)
+    async fn start_tls(
+        &self,
+        host: &str,
+        tcp: TcpStream,
+    ) -> Result<Box<dyn Stream>, OutboundError> {
+        let untrusted = || OutboundError::Untrusted { host: host.to_owned() };
+        let config =
+            self.tls.get_or_init(|| client_config(&Trust::default(), ALPN).ok().map(Arc::new));
+        let tls = TlsConnector::from(config.clone().ok_or_else(untrusted)?);
+        let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
+            .map_err(|error| OutboundError::io(host, io::Error::other(error)))?;
+        let stream = tls.connect(name, tcp).await.map_err(|error| {
+            match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+                // The authorities of two hubs can have the same name. Then the signature is wrong.
+                Some(rustls::Error::InvalidCertificate(
+                    CertificateError::UnknownIssuer | CertificateError::BadSignature,
+                )) => untrusted(),
+                _ => OutboundError::io(host, error),
+            }
+        })?;
+        Ok(Box::new(stream))
     }
 
     /// The permitted addresses of a host, at least one.
-    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, ConnectError> {
+    async fn resolve(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, OutboundError> {
         let name = host.trim_start_matches('[').trim_end_matches(']');
         let found: Vec<SocketAddr> = lookup_host((name, port))
             .await
-            .map_err(|source| ConnectError::io(host, source))?
+            .map_err(|source| OutboundError::io(host, source))?
             .collect();
         let permitted: Vec<SocketAddr> =
             found.iter().copied().filter(|address| self.networks.permit(address.ip())).collect();
         match found.first() {
-            None => Err(ConnectError::io(host, io::ErrorKind::NotFound.into())),
+            None => Err(OutboundError::io(host, io::ErrorKind::NotFound.into())),
             Some(first) if permitted.is_empty() => {
-                Err(ConnectError::Refused { host: host.to_owned(), address: first.ip() })
+                Err(OutboundError::Refused { host: host.to_owned(), address: first.ip() })
             }
             Some(_) => Ok(permitted),
         }
+    }
+}
+
+impl Connector for Outbound {
+    type Error = OutboundError;
+
+    async fn connect(&self, url: &Uri) -> Result<Box<dyn Stream>, OutboundError> {
+        let (Some(scheme @ ("http" | "https")), Some(host)) = (url.scheme_str(), url.host()) else {
+            return Err(OutboundError::Url);
+        };
+        let is_tls = scheme == "https";
+        let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
+        let time_limit = self.connect_time.unwrap_or(CONNECT_TIME_MAX);
+        let connected = timeout(time_limit, async {
+            let tcp = self.connect_tcp(host, port, time_limit).await?;
+            if is_tls { self.start_tls(host, tcp).await } else { Ok(Box::new(tcp) as _) }
+        });
+        connected.await.map_err(|_| OutboundError::io(host, io::ErrorKind::TimedOut.into()))?
+    }
+
+    fn explain(&self, error: HttpError) -> OutboundError {
+        OutboundError::Http(error)
     }
 }
 
@@ -131,15 +212,16 @@ mod tests {
     async fn a_connection_is_checked_by_the_resolved_address() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
+        let url = |host: &str| format!("http://{host}:{port}/").parse::<Uri>().unwrap();
         // The system resolver also treats the last three as 127.0.0.1.
         for host in ["127.0.0.1", "localhost", "[::ffff:127.0.0.1]", "127.1", "0x7f000001"] {
-            let refused = allowing("").connect(host, port).await;
-            assert!(matches!(refused, Err(ConnectError::Refused { .. })), "{host}: {refused:?}");
+            let refused = allowing("").connect(&url(host)).await.map(drop);
+            assert!(matches!(refused, Err(OutboundError::Refused { .. })), "{host}: {refused:?}");
             let text = refused.unwrap_err().to_string();
             assert!(text.contains("--outbound-allow"), "{text}");
-            allowing("127.0.0.0/8").connect(host, port).await.unwrap();
-            allowing("10.0.0.0/8").to_any_address().connect(host, port).await.unwrap();
+            allowing("127.0.0.0/8").connect(&url(host)).await.unwrap();
+            allowing("10.0.0.0/8").to_any_address().connect(&url(host)).await.unwrap();
         }
-        assert!(allowing("10.0.0.0/8").connect("127.0.0.1", port).await.is_err());
+        assert!(allowing("10.0.0.0/8").connect(&url("127.0.0.1")).await.is_err());
     }
 }

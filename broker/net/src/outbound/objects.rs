@@ -1,20 +1,18 @@
 //! The HTTP client with which `object_store` accesses external storage accounts.
 
-use std::error::Error;
-use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http_body_util::{BodyExt, Limited};
+use hyper::header::{HeaderValue, USER_AGENT};
+use ironhub_client::http;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{Certificate, Url, redirect};
 
 use super::progress::Progress;
-use super::{ConnectError, Networks, Outbound};
+use super::{Networks, Outbound, OutboundError, USER_AGENT_VALUE};
 
 /// Longest body of a response, in bytes. The hub requests at most 4 MiB at a time, so a longer body is an error.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -22,52 +20,22 @@ const ANSWER_BYTES_MAX: usize = 8 << 20;
 const CODE_BYTES_MAX: usize = 100;
 /// The header in which Azure Blob Storage names an error.
 const ERROR_CODE: &str = "x-ms-error-code";
+/// A firewall may have forgotten a connection that was idle for longer.
+const IDLE_TIME: Duration = Duration::from_secs(90);
 
 /// An HTTP client that follows the rules of outbound requests.
 #[derive(Clone, Debug)]
 pub struct ObjectClient {
-    client: reqwest::Client,
-    outbound: Outbound,
+    client: Arc<http::HttpClient<Outbound>>,
     stall: Duration,
 }
 
 impl ObjectClient {
     /// `connect` is the time limit for connecting. A request may take any time, but fails after a period of `stall` without
     /// progress.
-    pub fn new(
-        outbound: &Outbound,
-        connect: Duration,
-        stall: Duration,
-    ) -> Result<Self, reqwest::Error> {
-        // reqwest uses the TLS provider of the process.
-        let _ = rustls::crypto::ring::default_provider().install_default();
-        let authorities = match &outbound.authorities {
-            Some(pem) => Certificate::from_pem_bundle(pem)?,
-            None => Vec::new(),
-        };
-        let client = reqwest::Client::builder()
-            .user_agent(concat!("ironhub/", env!("CARGO_PKG_VERSION")))
-            .redirect(redirect::Policy::none())
-            .no_proxy()
-            .dns_resolver(Resolver(outbound.clone()))
-            .tls_certs_merge(authorities)
-            .connect_timeout(connect)
-            .build()?;
-        Ok(Self { client, outbound: outbound.clone(), stall })
-    }
-
-    /// Checks the host of a URL if it is an IP address, because such a host is not resolved. `Url` normalizes its
-    /// notation in the same way as the client.
-    fn check_literal(&self, uri: &str) -> Result<(), HttpError> {
-        let url = Url::parse(uri).map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
-        let host = url.host_str().unwrap_or_default();
-        match host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
-            Ok(address) if !self.outbound.networks.permit(address) => {
-                let refused = ConnectError::Refused { host: host.to_owned(), address };
-                Err(HttpError::new(HttpErrorKind::Unknown, refused))
-            }
-            Ok(_) | Err(_) => Ok(()),
-        }
+    pub fn new(outbound: &Outbound, connect: Duration, stall: Duration) -> Self {
+        let outbound = Outbound { connect_time: Some(connect), ..outbound.clone() };
+        Self { client: Arc::new(http::HttpClient::with_reuse(outbound, IDLE_TIME)), stall }
     }
 }
 
@@ -80,11 +48,10 @@ impl HttpConnector for ObjectClient {
 #[async_trait]
 impl HttpService for ObjectClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        self.check_literal(&request.uri().to_string())?;
         let progress = Progress::default();
         tokio::select! {
             biased;
-            response = self.exchange(request, &progress) => response,
+            response = self.exchange(request, &progress) => response.map_err(classify),
             stall = progress.wait_for_stall(self.stall) => Err(HttpError::new(HttpErrorKind::Timeout, stall)),
         }
     }
@@ -96,11 +63,11 @@ impl ObjectClient {
         &self,
         request: HttpRequest,
         progress: &Progress,
-    ) -> Result<HttpResponse, HttpError> {
-        let request = request.map(|body| reqwest::Body::wrap(progress.count(body)));
-        let response = self.client.execute(request.try_into().map_err(classify)?).await;
-        let (head, body) = hyper::Response::from(response.map_err(classify)?).into_parts();
-        let is_trusted = self.outbound.networks == Networks::Any;
+    ) -> Result<HttpResponse, OutboundError> {
+        let mut request = request.map(|body| progress.count(body));
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(USER_AGENT_VALUE));
+        let (head, body) = self.client.send(request, http::UNLIMITED).await?.into_parts();
+        let is_trusted = self.client.connector().networks == Networks::Any;
         if !is_trusted && !head.status.is_success() {
             // The body is not used: it would become part of an error text that services can read, and it may come from
             // any server.
@@ -108,41 +75,22 @@ impl ObjectClient {
             let code: String = code.unwrap_or_default().chars().take(CODE_BYTES_MAX).collect();
             return Ok(HttpResponse::from_parts(head, code.into()));
         }
-        let body = Limited::new(progress.count(body), ANSWER_BYTES_MAX).collect().await;
-        let body = body.map_err(|error| match error.downcast::<reqwest::Error>() {
-            Ok(error) => classify(*error),
-            Err(error) => HttpError::new_boxed(HttpErrorKind::Unknown, error),
-        })?;
-        Ok(HttpResponse::from_parts(head, body.to_bytes().into()))
+        let body = body.read_with_progress(ANSWER_BYTES_MAX, |bytes| progress.add(bytes)).await?;
+        Ok(HttpResponse::from_parts(head, body.into()))
     }
 }
 
 /// Chooses the kind of an error, by which `object_store` decides on a retry. All requests of the hub can be repeated.
-fn classify(error: reqwest::Error) -> HttpError {
-    let mut cause = error.source();
-    while let Some(found) = cause {
-        if let Some(ConnectError::Refused { host, address }) = found.downcast_ref() {
-            let refused = ConnectError::Refused { host: host.clone(), address: *address };
-            return HttpError::new(HttpErrorKind::Unknown, refused);
+fn classify(error: OutboundError) -> HttpError {
+    let kind = match error {
+        OutboundError::Url
+        | OutboundError::Refused { .. }
+        | OutboundError::Http(http::HttpError::TooLong(_)) => HttpErrorKind::Unknown,
+        OutboundError::Untrusted { .. } | OutboundError::Io { .. } | OutboundError::Http(_) => {
+            HttpErrorKind::Request
         }
-        cause = found.source();
-    }
-    let kind = if error.is_builder() { HttpErrorKind::Unknown } else { HttpErrorKind::Request };
-    // The URL can contain a token.
-    HttpError::new(kind, error.without_url())
-}
-
-struct Resolver(Outbound);
-
-impl Resolve for Resolver {
-    fn resolve(&self, name: Name) -> Resolving {
-        let outbound = self.0.clone();
-        Box::pin(async move {
-            // Port 0 stands for the port of the URL.
-            let addresses = outbound.resolve(name.as_str(), 0).await?;
-            Ok(Box::new(addresses.into_iter()) as Addrs)
-        })
-    }
+    };
+    HttpError::new(kind, error)
 }
 
 #[cfg(test)]
@@ -184,7 +132,7 @@ mod tests {
         });
         let client = ObjectClient::new(&Outbound::default().to_any_address(), 30 * STALL, STALL);
         let request = hyper::Request::put(url).body(vec![0; PIECES * PIECE].into());
-        client.unwrap().call(request.unwrap()).await
+        client.call(request.unwrap()).await
     }
 
     #[tokio::test]

@@ -24,6 +24,10 @@ impl Progress {
         CountingBody { body, rest: Bytes::new(), passed: self.0.clone() }
     }
 
+    pub(super) fn add(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Relaxed);
+    }
+
     /// Returns after the first period without progress.
     pub(super) async fn wait_for_stall(&self, period: Duration) -> io::Error {
         loop {

@@ -29,7 +29,7 @@ use ironhub_domain::provisioning::{
 use parking_lot::Mutex;
 
 use self::attempts::AttemptLog;
-use self::http_client::HttpClient;
+use self::http_client::FairClient;
 use self::locks::{RegistrationLock, RegistrationLocks};
 use super::{HubState, Leader, internal_error};
 use crate::net::certificates::devices::DeviceIssuer;
@@ -43,7 +43,7 @@ pub(crate) struct ProvisioningState {
     throttle: Mutex<Throttle>,
     locks: RegistrationLocks,
     attempts: AttemptLog,
-    http: ArcSwap<HttpClient>,
+    http: ArcSwap<FairClient>,
 }
 
 impl Default for ProvisioningState {
@@ -53,7 +53,7 @@ impl Default for ProvisioningState {
             throttle: Mutex::default(),
             locks: RegistrationLocks::default(),
             attempts: AttemptLog::default(),
-            http: ArcSwap::from_pointee(HttpClient::new(Outbound::default())),
+            http: ArcSwap::from_pointee(FairClient::new(Outbound::default())),
         }
     }
 }
@@ -61,7 +61,7 @@ impl Default for ProvisioningState {
 impl ProvisioningState {
     /// Sets the rules for requests to webhooks and linked hubs.
     pub(crate) fn set_outbound(&self, outbound: Outbound) {
-        self.http.store(Arc::new(HttpClient::new(outbound)));
+        self.http.store(Arc::new(FairClient::new(outbound)));
     }
 }
 

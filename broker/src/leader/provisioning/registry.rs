@@ -16,7 +16,7 @@ use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode, RegistryOperatio
 use ironhub_domain::twin::{SectionChange, TwinUpdate};
 
 use super::Provisioner;
-use super::http_client::HttpClient;
+use super::http_client::FairClient;
 use crate::client::percent::encode;
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::leader::Leader;
@@ -139,7 +139,7 @@ fn if_match(etag: &str) -> IfMatch {
 /// The REST API of a linked hub.
 pub(super) struct LinkedRegistry<'a> {
     pub(super) hub: &'a LinkedHub,
-    pub(super) http: Arc<HttpClient>,
+    pub(super) http: Arc<FairClient>,
     /// The requests count for this [share](EnrollmentId::share).
     pub(super) share: &'a str,
 }

@@ -9,12 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD as BASE64};
-use bytes::Bytes;
 use http::request::Parts;
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
 use ironhub_console::{HOME, find_cookie};
 use ironhub_domain::auth::Policy;
 use ironhub_domain::console::{ConsoleSession, OidcSettings, Person};
@@ -25,8 +22,8 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::{sleep, timeout};
 
 use super::{begin_session, id_token, redirect, with_cookie};
+use crate::client::http::HttpClient;
 use crate::client::percent::encode;
-use crate::client::tls;
 use crate::clock;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::Reply;
@@ -58,7 +55,7 @@ type Discovery = (String, Result<Value, String>, Instant);
 
 /// This node's access to the provider that the settings name.
 pub struct Provider {
-    outbound: Outbound,
+    http: HttpClient<Outbound>,
     client_secret: Option<String>,
     discovery: Mutex<Option<Discovery>>,
     /// Everybody can send invented codes. Each address has one of these locks, so that it delays few others.
@@ -189,7 +186,13 @@ impl Provider {
     pub fn new(outbound: Outbound, client_secret: Option<String>) -> Self {
         let turns = std::array::from_fn(|_| Mutex::default());
         let hasher = RandomState::new();
-        Self { outbound, client_secret, discovery: Mutex::default(), turns, hasher }
+        Self {
+            http: HttpClient::new(outbound),
+            client_secret,
+            discovery: Mutex::default(),
+            turns,
+            hasher,
+        }
     }
 
     async fn wait_for_turn(&self, head: &Parts) -> anyhow::Result<MutexGuard<'_, ()>> {
@@ -279,11 +282,9 @@ impl Provider {
         let exchange = async {
             let uri: Uri = url.parse()?;
             ensure!(uri.scheme_str() == Some("https"), "it must use HTTPS");
-            let authority = uri.authority().context("it has no host")?;
             let mut request = Request::builder()
                 .method(if form.is_some() { "POST" } else { "GET" })
-                .uri(uri.path_and_query().map_or("/", |path| path.as_str()))
-                .header(HOST, authority.as_str())
+                .uri(uri)
                 .header(ACCEPT, "application/json");
             if let Some(authorization) = authorization {
                 request = request.header(AUTHORIZATION, authorization);
@@ -291,22 +292,10 @@ impl Provider {
             if form.is_some() {
                 request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
             }
-            let request =
-                request.body(Full::<Bytes>::from(write_form(form.unwrap_or_default())))?;
-            let stream =
-                self.outbound.connect(authority.host(), uri.port_u16().unwrap_or(443)).await?;
-            let name = authority.host().trim_matches(['[', ']']);
-            let stream =
-                tls::handshake(stream, name, self.outbound.trust(), &[b"http/1.1"]).await?;
-            let (mut sender, connection) =
-                hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-            tokio::spawn(connection);
-            let (head, body) = sender.send_request(request).await?.into_parts();
-            let body = Limited::new(body, RESPONSE_BYTES_MAX)
-                .collect()
-                .await
-                .map_err(anyhow::Error::from_boxed)?;
-            let json: Value = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
+            let request = request.body(write_form(form.unwrap_or_default()).into())?;
+            let response = self.http.fetch(request, RESPONSE_BYTES_MAX, REQUEST_TIME).await?;
+            let (head, body) = response.into_parts();
+            let json: Value = serde_json::from_slice(&body).unwrap_or_default();
             let error = json["error"].as_str().unwrap_or_default();
             ensure!(
                 head.status.is_success() && json.is_object(),
@@ -315,10 +304,7 @@ impl Provider {
             );
             Ok(json)
         };
-        let result = tokio::time::timeout(REQUEST_TIME, exchange).await;
-        result
-            .unwrap_or_else(|_| bail!("no response"))
-            .with_context(|| format!("the request to {url} has failed"))
+        exchange.await.with_context(|| format!("the request to {url} has failed"))
     }
 }
 
