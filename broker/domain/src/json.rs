@@ -1,18 +1,30 @@
-//! Accepts JSON that is not quite valid.
+//! Reads the JSON of requests: [`parse`] accepts text that is not quite valid, and [`Fields`] reads the members of objects.
 //!
 //! Azure IoT Hub accepts more than RFC 8259 allows: strings in single quotes, names without quotes, trailing commas,
 //! and zero bytes at the end, which C programs send with a string. Microsoft's tutorials use it. This hub accepts the
 //! same input and converts it to valid JSON, because most receivers accept nothing else.
 
+mod fields;
 pub mod memory;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 use serde_json::value::RawValue;
-use serde_json::{Map, Value};
 
-use crate::error::{HubError, invalid, refuse, truncate};
+use crate::error::{HubError, invalid};
+pub(crate) use fields::normalize_names;
+pub use fields::{Fields, Members, TextFields, ValueFields};
+
+/// Parses a body like [`read`]. `expected` describes `T` in errors, which never contain the body: it can be a secret.
+pub fn parse<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, HubError> {
+    read(body, |text| serde_json::from_slice(text)).map_err(|error| {
+        if error.is_data() {
+            return invalid(format!("the body must be {expected}"));
+        }
+        invalid(format!("the body must be valid JSON: {error}"))
+    })
+}
 
 /// Parses JSON. If `parse` fails, converts the text to valid JSON and tries again. Errors refer to the original
 /// text.
@@ -24,82 +36,6 @@ pub fn read<T>(
         Some(strict) => parse(strict.as_bytes()),
         None => Err(error),
     })
-}
-
-/// Finds a member of an object. If there is no exact match, letter case is ignored: clients of Azure IoT Hub write both
-/// `query` and `Query`.
-pub fn member<'a, V: 'a>(
-    mut members: impl Iterator<Item = (&'a String, &'a V)> + Clone,
-    name: &str,
-) -> Option<&'a V> {
-    let exact = members.clone().find(|(key, _)| *key == name);
-    exact
-        .or_else(|| members.find(|(key, _)| key.eq_ignore_ascii_case(name)))
-        .map(|(_, value)| value)
-}
-
-/// The members of a request body. Their values stay JSON text, so that payloads are not reformatted.
-pub(crate) struct Members(pub BTreeMap<String, Box<RawValue>>);
-
-impl Members {
-    /// The JSON text of a member, which may be `null`.
-    pub fn raw(&self, name: &str) -> Option<&str> {
-        member(self.0.iter(), name).map(|value| value.get())
-    }
-
-    /// The JSON text of a member. Null means absent.
-    pub fn get(&self, name: &str) -> Option<&str> {
-        self.raw(name).filter(|value| *value != "null")
-    }
-
-    pub fn require(&self, name: &str) -> Result<&str, HubError> {
-        self.get(name).ok_or_else(|| invalid(format!("{name} is required")))
-    }
-
-    pub fn text(&self, name: &str) -> Result<Option<String>, HubError> {
-        let text = self.get(name).map(serde_json::from_str).transpose();
-        text.map_err(|_| invalid(format!("{name} must be a string")))
-    }
-
-    pub fn seconds(&self, name: &str) -> Result<Option<u64>, HubError> {
-        let seconds = self.get(name).map(serde_json::from_str).transpose();
-        seconds.map_err(|_| invalid(format!("{name} must be an integer number of seconds")))
-    }
-}
-
-/// Renames members that differ from one of `names` only in letter case.
-pub fn normalize_names(object: &mut Map<String, Value>, names: &[&str]) {
-    for name in names {
-        if !object.contains_key(*name)
-            && let Some(key) = object.keys().find(|key| key.eq_ignore_ascii_case(name)).cloned()
-            && let Some(value) = object.remove(&key)
-        {
-            object.insert((*name).to_owned(), value);
-        }
-    }
-}
-
-/// Returns a member of a value like [`member`], or null.
-pub fn get<'a>(value: &'a Value, name: &str) -> &'a Value {
-    value.as_object().and_then(|object| member(object.iter(), name)).unwrap_or(&Value::Null)
-}
-
-/// Refuses a member that [`member`] would not return for any of the `known` names, unless it is null. Otherwise a
-/// misspelled name would have the effect of a missing member. `context` names the object in the error.
-pub fn check_members(context: &str, value: &Value, known: &[&str]) -> Result<(), HubError> {
-    let members = value.as_object().into_iter().flatten();
-    for (key, found) in members.filter(|(_, found)| !found.is_null()) {
-        match known.iter().find(|name| name.eq_ignore_ascii_case(key)) {
-            Some(name) if get(value, name) == found => {}
-            Some(name) => return refuse(format!("{context}: {name} has two different values")),
-            None => {
-                let key = truncate(key, 64);
-                let known = known.join(", ");
-                return refuse(format!("{context}: unknown member {key:?}; use one of: {known}"));
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Converts the payload of a direct method to valid JSON without surrounding white space. An empty payload stays empty.
@@ -198,73 +134,6 @@ fn is_word(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '$' | '-')
 }
 
-/// Finds misspelled members in operations that must ignore unknown ones, because SDKs send whole responses back.
-///
-/// Each operation lists the optional members whose default changes its meaning. A path such as `capabilities.iotEdge` checks
-/// the name on each of its levels.
-///
-/// Refuses a member whose name is nearly that of a missing one.
-pub fn check_spelling(object: &Map<String, Value>, paths: &[&str]) -> Result<(), HubError> {
-    let keys = object.iter().filter(|(_, value)| !value.is_null()).map(|(key, _)| key);
-    for (name, inner_paths) in group_by_first_name(paths) {
-        match member(object.iter(), name) {
-            None | Some(Value::Null) => refuse_similar(keys.clone(), name, paths)?,
-            Some(Value::Object(inner)) => check_spelling(inner, &inner_paths)?,
-            Some(_) => {}
-        }
-    }
-    Ok(())
-}
-
-/// Like [`check_spelling`], but parses only the objects on the paths. Ignores a text that is not an object.
-pub fn check_spelling_in_text(text: &[u8], paths: &[&str]) -> Result<(), HubError> {
-    let members = read(text, |text| serde_json::from_slice(text)).unwrap_or_default();
-    Members(members).check_spelling(paths)
-}
-
-impl Members {
-    /// See [`check_spelling`].
-    pub fn check_spelling(&self, paths: &[&str]) -> Result<(), HubError> {
-        let keys = self.0.iter().filter(|(_, value)| value.get() != "null").map(|(key, _)| key);
-        for (name, inner_paths) in group_by_first_name(paths) {
-            match self.get(name) {
-                None => refuse_similar(keys.clone(), name, paths)?,
-                Some(_) if inner_paths.is_empty() => {}
-                Some(inner) => check_spelling_in_text(inner.as_bytes(), &inner_paths)?,
-            }
-        }
-        Ok(())
-    }
-}
-
-fn first_name(path: &str) -> &str {
-    path.split_once('.').map_or(path, |(name, _)| name)
-}
-
-/// Converts `a.b, a.c, d` to `(a, [b, c]), (d, [])`.
-fn group_by_first_name<'a>(paths: &[&'a str]) -> impl Iterator<Item = (&'a str, Vec<&'a str>)> {
-    paths.chunk_by(|a, b| first_name(a) == first_name(b)).map(|group| {
-        let inner_paths = group.iter().filter_map(|path| Some(path.split_once('.')?.1));
-        (first_name(group[0]), inner_paths.collect())
-    })
-}
-
-fn refuse_similar<'a>(
-    mut keys: impl Iterator<Item = &'a String>,
-    name: &str,
-    paths: &[&str],
-) -> Result<(), HubError> {
-    // Two edits turn a short name into another word: `tags` into `etag`.
-    let edits_max = if name.len() <= 4 { 1 } else { (name.len() / 5).max(2) };
-    let lowercase = name.to_ascii_lowercase();
-    let misspelled = keys.find(|key| {
-        key.len().abs_diff(name.len()) <= edits_max
-            && !paths.iter().any(|known| first_name(known).eq_ignore_ascii_case(key))
-            && strsim::osa_distance(&key.to_ascii_lowercase(), &lowercase) <= edits_max
-    });
-    misspelled.map_or(Ok(()), |key| refuse(format!("unknown member {key:?}; use {name}")))
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -340,25 +209,5 @@ mod tests {
             }
             let _ = read(text, |text| serde_json::from_slice::<Value>(text));
         });
-    }
-
-    #[test]
-    fn only_a_name_near_a_missing_one_is_refused() {
-        let paths = ["tags", "moduleId", "modelId", "keys.primary", "keys.secondary"];
-        for (text, advice) in [
-            (r#"{"tag":{}}"#, Some("use tags")),
-            (r#"{"tags":null,"tag":{}}"#, Some("use tags")),
-            (r#"{"key":{"primary":1}}"#, Some("use keys")),
-            (r#"{"Keys":{"primary":1,"secundary":2}}"#, Some("use secondary")),
-            (r#"{"tags":{"primry":1},"tag":1}"#, None),
-            (r#"{"tag":null,"etag":"a","modelId":"b","keys":1}"#, None),
-        ] {
-            let result = check_spelling(&serde_json::from_str(text).unwrap(), &paths);
-            assert_eq!(result, check_spelling_in_text(text.as_bytes(), &paths), "{text}");
-            match advice {
-                Some(advice) => assert!(result.unwrap_err().to_string().contains(advice), "{text}"),
-                None => assert_eq!(result, Ok(()), "{text}"),
-            }
-        }
     }
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use crate::configuration::content::{Settings, parse_modules};
-use crate::configuration::request::read_object;
 use crate::error::{HubError, refuse};
 use crate::ids::ModuleId;
+use crate::json::ValueFields;
 use crate::limits::CONFIGURATION_JSON_BYTES_MAX;
 use crate::twin::SectionChange;
 use crate::twin::parse::read;
@@ -25,18 +25,18 @@ impl DirectContent {
     /// `content`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
-        let body = read_object(&body, "content")?.unwrap_or(&body);
+        let body = ValueFields::new(ValueFields::new(&body).object("content")?.unwrap_or(&body));
         // Azure's SDK for .NET always sends this member, usually empty.
-        if read_object(body, "moduleContent")?.is_some_and(|content| !content.is_empty()) {
+        if body.object("moduleContent")?.is_some_and(|content| !content.is_empty()) {
             return refuse("moduleContent does not name a module; use modulesContent");
         }
-        let device = match read_object(body, "deviceContent")? {
+        let device = match body.object("deviceContent")? {
             Some(content) if !content.is_empty() => {
                 Some(to_change(Settings::parse("deviceContent", content)?))
             }
             Some(_) | None => None,
         };
-        let modules = match read_object(body, "modulesContent")? {
+        let modules = match body.object("modulesContent")? {
             Some(content) => parse_modules(content)?,
             None => BTreeMap::new(),
         };

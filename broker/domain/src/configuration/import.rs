@@ -8,6 +8,7 @@ use crate::configuration::metrics::MetricResults;
 use crate::configuration::record::Configuration;
 use crate::configuration::request::ConfigurationRequest;
 use crate::error::{HubError, refuse, truncate};
+use crate::json::ValueFields;
 use crate::limits::{CONFIGURATION_ID_CHARS_MAX, CONFIGURATION_JSON_BYTES_MAX};
 use crate::registry::{IfMatch, ImportMode};
 use crate::twin::Object;
@@ -37,14 +38,15 @@ impl ConfigurationItem {
     pub fn parse(json: &[u8]) -> Result<Self, ConfigurationFault> {
         let object = read(json, CONFIGURATION_JSON_BYTES_MAX)
             .map_err(|error| ConfigurationFault { id: String::new(), error })?;
-        let id = object.get("id").and_then(Value::as_str).unwrap_or_default();
-        Self::read(id, &object, json)
+        let fields = ValueFields::new(&object).in_item();
+        let id = fields.value("id").and_then(Value::as_str).unwrap_or_default();
+        Self::read(id, &fields, json)
             .map_err(|error| ConfigurationFault { id: id.to_owned(), error })
     }
 
-    fn read(id: &str, object: &Object, json: &[u8]) -> Result<Self, HubError> {
+    fn read(id: &str, fields: &ValueFields<'_>, json: &[u8]) -> Result<Self, HubError> {
         let id = ConfigurationId::new(id)?;
-        let precondition = read_precondition(object)?;
+        let precondition = read_precondition(fields)?;
         Ok(Self { request: ConfigurationRequest::parse(id, json)?, precondition })
     }
 
@@ -54,25 +56,17 @@ impl ConfigurationItem {
     }
 }
 
-/// An empty string counts as absent.
-fn read_text<'a>(object: &'a Object, name: &str) -> Result<Option<&'a str>, HubError> {
-    match object.get(name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text.as_str()).filter(|text| !text.is_empty())),
-        Some(_) => Err(HubError::Malformed(format!("{name} must be a string"))),
-    }
-}
-
-fn read_precondition(object: &Object) -> Result<IfMatch, HubError> {
-    let mode = match read_text(object, "importMode")? {
+fn read_precondition(fields: &ValueFields<'_>) -> Result<IfMatch, HubError> {
+    let mode = match fields.nonempty_text("importMode")? {
         None => Some(ImportMode::CreateOrUpdateIfMatch),
-        Some(word) => ImportMode::parse(word),
+        Some(word) => ImportMode::parse(&word),
     };
     match mode {
         Some(ImportMode::CreateOrUpdate) => Ok(IfMatch::Any),
-        Some(ImportMode::CreateOrUpdateIfMatch) => {
-            Ok(read_text(object, "etag")?.map_or(IfMatch::Tags(Vec::new()), IfMatch::parse))
-        }
+        Some(ImportMode::CreateOrUpdateIfMatch) => Ok(fields
+            .nonempty_text("etag")?
+            .as_deref()
+            .map_or(IfMatch::Tags(Vec::new()), IfMatch::parse)),
         Some(
             ImportMode::Create
             | ImportMode::Update

@@ -8,17 +8,12 @@ use crate::configuration::content::{CONTENT_KINDS, Content, has_settings};
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::target::ConfigurationTarget;
 use crate::error::{HubError, refuse};
-use crate::json;
+use crate::json::{self, ValueFields};
 use crate::limits::{
     CONFIGURATION_JSON_BYTES_MAX, CONFIGURATION_LABEL_CHARS_MAX, CONFIGURATION_LABELS_MAX,
     CONFIGURATION_METRICS_MAX, QUERY_CHARS_MAX,
 };
-use crate::twin::Object;
 use crate::twin::parse::read;
-
-/// The members that a request sets. Their names are case-insensitive.
-const MEMBERS: [&str; 7] =
-    ["id", "schemaVersion", "labels", "content", "targetCondition", "priority", "metrics"];
 
 /// A request to create or update a configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,18 +37,20 @@ impl ConfigurationRequest {
     /// Parses and checks a body. Ignores unknown members and those that the hub creates (`systemMetrics`,
     /// `metrics.results`, times, `etag`). The caller must check the syntax of conditions and queries.
     pub fn parse(id: ConfigurationId, body: &[u8]) -> Result<Self, HubError> {
-        let mut body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
-        json::normalize_names(&mut body, &MEMBERS);
-        json::check_spelling(&body, &["content", "targetCondition", "priority"])?;
-        if let Some(name) = CONTENT_KINDS.iter().find(|name| has_settings(body.get(**name))) {
+        let mut object = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
+        ValueFields::new(&object).check_spelling(&["content", "targetCondition", "priority"])?;
+        json::normalize_names(&mut object, &["content"]);
+        let content = object.remove("content");
+        let body = ValueFields::new(&object);
+        if let Some(name) = CONTENT_KINDS.iter().find(|name| has_settings(body.value(name))) {
             return refuse(format!("{name} must be a member of content"));
         }
-        if let Some(body_id) = read_text(&body, "id")?
+        if let Some(body_id) = body.text("id")?
             && body_id != id.as_str()
         {
             return refuse(format!("id in the body must match the id {id} in the path"));
         }
-        let content = match body.remove("content") {
+        let content = match content {
             Some(Value::Object(content)) => Content::parse(content)?,
             None | Some(Value::Null) => Content::default(),
             Some(_) => return refuse("content must be an object"),
@@ -61,7 +58,7 @@ impl ConfigurationRequest {
         let target_condition = read_query(&body, "targetCondition")?.unwrap_or_default();
         let content = content.for_target(&ConfigurationTarget::parse(&target_condition));
         ConfigurationTarget::of(&target_condition, &content)?;
-        let schema_version = read_text(&body, "schemaVersion")?.unwrap_or_else(|| "1.0".to_owned());
+        let schema_version = body.text("schemaVersion")?.unwrap_or_else(|| "1.0".to_owned());
         check_label("schemaVersion", &schema_version)?;
         Ok(Self {
             id,
@@ -70,13 +67,13 @@ impl ConfigurationRequest {
             content,
             target_condition,
             priority: read_priority(&body)?,
-            metrics: read_metrics(&body)?,
+            metrics: read_queries(&body.child("metrics")?, "queries")?,
         })
     }
 }
 
-fn read_labels(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
-    let Some(labels) = read_object(body, "labels")? else {
+fn read_labels(body: &ValueFields<'_>) -> Result<BTreeMap<String, String>, HubError> {
+    let Some(labels) = body.object("labels")? else {
         return Ok(BTreeMap::new());
     };
     if labels.len() > CONFIGURATION_LABELS_MAX {
@@ -85,45 +82,39 @@ fn read_labels(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
     let mut parsed = BTreeMap::new();
     for name in labels.keys() {
         check_label("label name", name)?;
-        let value = read_text(labels, name)?.unwrap_or_default();
+        let value = ValueFields::new(labels).text(name)?.unwrap_or_default();
         check_label("label value", &value)?;
         parsed.insert(name.clone(), value);
     }
     Ok(parsed)
 }
 
-fn read_metrics(body: &Object) -> Result<BTreeMap<String, String>, HubError> {
-    let Some(metrics) = read_object(body, "metrics")? else {
+/// The queries of the metrics in the member `member`, by name.
+pub(super) fn read_queries(
+    body: &ValueFields<'_>,
+    member: &str,
+) -> Result<BTreeMap<String, String>, HubError> {
+    let Some(queries) = body.object(member)? else {
         return Ok(BTreeMap::new());
     };
-    match read_object(metrics, "queries")? {
-        Some(queries) => parse_queries(queries),
-        None => Ok(BTreeMap::new()),
-    }
-}
-
-/// The queries of the metrics, by name.
-pub(super) fn parse_queries(queries: &Object) -> Result<BTreeMap<String, String>, HubError> {
     if queries.len() > CONFIGURATION_METRICS_MAX {
         return refuse(format!("too many metrics, the maximum is {CONFIGURATION_METRICS_MAX}"));
     }
     let mut parsed = BTreeMap::new();
     for name in queries.keys() {
         check_label("metric name", name)?;
-        parsed.insert(name.clone(), read_query(queries, name)?.unwrap_or_default());
+        parsed.insert(
+            name.clone(),
+            read_query(&ValueFields::new(queries), name)?.unwrap_or_default(),
+        );
     }
     Ok(parsed)
 }
 
-fn read_priority(body: &Object) -> Result<u32, HubError> {
-    const MAX: u64 = i32::MAX as u64;
-    match body.get("priority") {
-        None | Some(Value::Null) => Ok(0),
-        Some(number) => match number.as_u64().filter(|number| *number <= MAX) {
-            Some(number) => Ok(u32::try_from(number).unwrap_or(u32::MAX)),
-            None => refuse(format!("priority must be an integer from 0 to {MAX}")),
-        },
-    }
+fn read_priority(body: &ValueFields<'_>) -> Result<u32, HubError> {
+    let why = format!("must be an integer from 0 to {}", i32::MAX);
+    let priority: i32 = body.read("priority", &why)?.unwrap_or(0);
+    u32::try_from(priority).or_else(|_| body.refuse("priority", &why))
 }
 
 fn check_label(name: &str, text: &str) -> Result<(), HubError> {
@@ -133,29 +124,10 @@ fn check_label(name: &str, text: &str) -> Result<(), HubError> {
     refuse(format!("{name} too long, the maximum is {CONFIGURATION_LABEL_CHARS_MAX} characters"))
 }
 
-pub(super) fn read_query(body: &Object, name: &str) -> Result<Option<String>, HubError> {
-    let query = read_text(body, name)?;
+pub(super) fn read_query(body: &ValueFields<'_>, name: &str) -> Result<Option<String>, HubError> {
+    let query = body.text(name)?;
     if query.as_ref().is_some_and(|query| query.chars().count() > QUERY_CHARS_MAX) {
         return refuse(format!("{name} too long, the maximum is {QUERY_CHARS_MAX} characters"));
     }
     Ok(query)
-}
-
-pub(super) fn read_object<'a>(
-    body: &'a Object,
-    name: &str,
-) -> Result<Option<&'a Object>, HubError> {
-    match json::member(body.iter(), name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::Object(object)) => Ok(Some(object)),
-        Some(_) => refuse(format!("{name} must be an object")),
-    }
-}
-
-fn read_text(body: &Object, name: &str) -> Result<Option<String>, HubError> {
-    match json::member(body.iter(), name) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text.clone())),
-        Some(_) => refuse(format!("{name} must be a string")),
-    }
 }

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::HubError;
-use crate::configuration::request::{parse_queries, read_object, read_query};
+use crate::configuration::request::{read_queries, read_query};
+use crate::json::ValueFields;
 use crate::limits::CONFIGURATION_JSON_BYTES_MAX;
 use crate::query::{Query, Target};
 use crate::twin::parse::read;
@@ -23,11 +24,9 @@ pub struct TestQueries {
 impl TestQueries {
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
+        let body = ValueFields::new(&body);
         let target = read_query(&body, "targetCondition")?;
-        let metrics = match read_object(&body, "customMetricQueries")? {
-            Some(queries) => parse_queries(queries)?,
-            None => BTreeMap::new(),
-        };
+        let metrics = read_queries(&body, "customMetricQueries")?;
         Ok(Self { target, metrics })
     }
 

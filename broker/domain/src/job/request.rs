@@ -6,8 +6,7 @@ use crate::error::{HubError, check_size, invalid, refuse};
 use crate::job::id::JobId;
 use crate::job::record::{JobAction, TwinJob};
 use crate::job::status::JobType;
-use crate::json;
-use crate::json::Members;
+use crate::json::TextFields;
 use crate::limits::{
     JOB_EXECUTION_SECONDS, JOB_EXECUTION_SECONDS_DEFAULT, JOB_JSON_BYTES_MAX, QUERY_CHARS_MAX,
 };
@@ -43,9 +42,7 @@ impl JobRequest {
 
     /// Like [`parse`](Self::parse), but without a size limit.
     pub fn read(id: JobId, body: &[u8], payload_bytes_max: usize) -> Result<Self, HubError> {
-        let members = json::read(body, |body| serde_json::from_slice(body))
-            .map_err(|error| invalid(format!("the body must be a job in JSON: {error}")))?;
-        let members = Members(members);
+        let members = TextFields::parse(body)?;
         members.check_spelling(&["queryCondition", "startTime", "maxExecutionTimeInSeconds"])?;
         if let Some(body_id) = members.text("jobId")?
             && body_id != id.as_str()
@@ -68,14 +65,14 @@ impl JobRequest {
     }
 }
 
-fn read_action(members: &Members, payload_bytes_max: usize) -> Result<JobAction, HubError> {
-    let kind = members.text("type")?.ok_or_else(|| invalid("type is required"))?;
+fn read_action(members: &TextFields, payload_bytes_max: usize) -> Result<JobAction, HubError> {
+    let kind = members.required_text("type")?;
     match JobType::parse(&kind) {
         Some(JobType::UpdateTwin) => {
-            read_twin_job(members.require("updateTwin")?).map(JobAction::UpdateTwin)
+            read_twin_job(members.required_json("updateTwin")?).map(JobAction::UpdateTwin)
         }
         Some(JobType::DeviceMethod) => {
-            let call = members.require("cloudToDeviceMethod")?.as_bytes();
+            let call = members.required_json("cloudToDeviceMethod")?.as_bytes();
             MethodCall::parse(call, payload_bytes_max).map(JobAction::DeviceMethod).map_err(
                 |error| match error {
                     HubError::InvalidArgument(why) => {
@@ -100,14 +97,12 @@ fn read_twin_job(body: &str) -> Result<TwinJob, HubError> {
     if update == TwinUpdate::default() {
         return refuse("updateTwin must change tags or properties.desired");
     }
-    let members = serde_json::from_str(body)
-        .map_err(|error| invalid(format!("updateTwin must be an object: {error}")))?;
-    let etag = Members(members).text("etag")?.filter(|etag| !etag.is_empty());
+    let etag = TextFields::parse(body.as_bytes())?.nonempty_text("etag")?;
     Ok(TwinJob { update, etag: etag.unwrap_or_else(|| "*".to_owned()) })
 }
 
-fn read_start(members: &Members) -> Result<Option<UnixMs>, HubError> {
-    let Some(text) = members.text("startTime")?.filter(|text| !text.is_empty()) else {
+fn read_start(members: &TextFields) -> Result<Option<UnixMs>, HubError> {
+    let Some(text) = members.nonempty_text("startTime")? else {
         return Ok(None);
     };
     let never = NEVER_ISO8601.trim_end_matches('Z');
@@ -118,7 +113,7 @@ fn read_start(members: &Members) -> Result<Option<UnixMs>, HubError> {
     }
 }
 
-fn read_max_execution(members: &Members) -> Result<Duration, HubError> {
+fn read_max_execution(members: &TextFields) -> Result<Duration, HubError> {
     let name = "maxExecutionTimeInSeconds";
     let seconds = members.seconds(name)?.filter(|seconds| *seconds != 0);
     let seconds = seconds.unwrap_or(JOB_EXECUTION_SECONDS_DEFAULT);

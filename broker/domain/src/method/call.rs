@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::error::{HubError, check_size, invalid, refuse};
-use crate::json;
-use crate::json::Members;
+use crate::error::{HubError, check_size, refuse};
+use crate::json::TextFields;
 use crate::limits::{
     METHOD_CONNECT_SECONDS, METHOD_ENVELOPE_BYTES_MAX, METHOD_NAME_CHARS_MAX,
     METHOD_RESPONSE_SECONDS,
@@ -33,11 +32,9 @@ impl MethodCall {
     pub fn parse(body: &[u8], payload_bytes_max: usize) -> Result<Self, HubError> {
         let max = payload_bytes_max.saturating_add(METHOD_ENVELOPE_BYTES_MAX);
         check_size(body.len(), max)?;
-        let members = json::read(body, |body| serde_json::from_slice(body))
-            .map_err(|error| invalid(format!("the body must be a JSON object: {error}")))?;
-        let members = Members(members);
+        let members = TextFields::parse(body)?;
         members.check_spelling(&["payload"])?;
-        let name = members.text("methodName")?.ok_or_else(|| invalid("methodName is required"))?;
+        let name = members.required_text("methodName")?;
         let response = match members.seconds("responseTimeoutInSeconds")? {
             Some(timeout) => Some(timeout),
             None => members.seconds("timeoutInSeconds")?,
@@ -45,7 +42,7 @@ impl MethodCall {
         let call = Self {
             name,
             payload: members
-                .raw("payload")
+                .json_or_null("payload")
                 .map_or(Bytes::new(), |json| Bytes::copy_from_slice(json.as_bytes())),
             response_timeout: response
                 .filter(|seconds| *seconds != 0)

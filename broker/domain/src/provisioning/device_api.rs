@@ -4,15 +4,14 @@ use base64::Engine as _;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::field::omit_nulls;
-use super::json_text::split_object;
+use super::json_text::{omit_nulls, split_object};
 use super::{
     Credential, Hubs, JsonText, Refusal, RefusalCause, Registration, RegistrationId, Substatus,
 };
 use crate::auth::symmetric_keys::BASE64;
 use crate::error::{HubError, invalid, refuse};
 use crate::ids::DeviceId;
-use crate::json::Members;
+use crate::json::TextFields;
 use crate::time::UnixMs;
 
 /// The longest id of an operation. Responses repeat it.
@@ -59,10 +58,7 @@ pub struct RegisterRequest {
 impl RegisterRequest {
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let members = split_object(body)?;
-        let tpm = members.get("tpm").map(|tpm| split_object(tpm.as_bytes())).transpose();
-        if let Some(tpm) = tpm.map_err(|_| invalid("tpm must be an object"))?
-            && read_text(&tpm, "endorsementKey")?.is_some()
-        {
+        if members.child("tpm")?.nonempty_text("endorsementKey")?.is_some() {
             return refuse("TPM attestation is not supported");
         }
         Ok(Self { payload: JsonText::read_payload(&members), csr: read_csr(&members)? })
@@ -78,20 +74,15 @@ impl RegisterRequest {
 /// Reads the request of a connected device for its next certificate. Returns the certificate request in DER.
 pub fn read_renewal(device: &DeviceId, body: &[u8]) -> Result<Bytes, HubError> {
     let members = split_object(body)?;
-    if read_text(&members, "id")?.is_some_and(|id| id != device.as_str()) {
+    if members.nonempty_text("id")?.is_some_and(|id| id != device.as_str()) {
         return refuse("id must be the id of the connected device");
     }
     read_csr(&members)?.ok_or_else(|| invalid("csr is required"))
 }
 
-/// An empty text is absent, because the Java SDK sends it for missing values.
-fn read_text(members: &Members, name: &str) -> Result<Option<String>, HubError> {
-    Ok(members.text(name)?.filter(|text| !text.is_empty()))
-}
-
 /// Accepts base64, also with the lines of PEM around it.
-fn read_csr(members: &Members) -> Result<Option<Bytes>, HubError> {
-    let Some(text) = read_text(members, "csr")? else { return Ok(None) };
+fn read_csr(members: &TextFields) -> Result<Option<Bytes>, HubError> {
+    let Some(text) = members.nonempty_text("csr")? else { return Ok(None) };
     let lines = text.lines().filter(|line| !line.starts_with("-----"));
     let text: String = lines.flat_map(str::split_ascii_whitespace).collect();
     match BASE64.decode(text) {

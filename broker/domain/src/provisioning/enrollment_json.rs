@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::field::{Field, omit_nulls};
+use super::json_text::omit_nulls;
 use super::{
     AllocationPolicy, AllocationWebhook, Attestation, EnrolledCertificate, Enrollment,
     EnrollmentId, EnrollmentKind, GROUPS_MAX, LINKED_HUBS_MAX, RegistrationId,
@@ -10,7 +10,7 @@ use super::{
 use crate::auth::SymmetricKeys;
 use crate::error::{HubError, invalid, refuse};
 use crate::ids::DeviceId;
-use crate::json::check_spelling;
+use crate::json::{Fields, ValueFields};
 use crate::limits::{TwinLimits, WEBHOOK_URL_BYTES_MAX};
 use crate::registry::{AuthenticationRequest, IfMatch};
 use crate::time::UnixMs;
@@ -62,39 +62,39 @@ impl Enrollment {
         json: &Value,
         parse_certificate: CertificateParser,
     ) -> Result<Self, HubError> {
-        let root = Field::root(json);
-        root.object()?.map_or(Ok(()), |members| check_spelling(members, &OPTIONS))?;
-        if root.get("status")?.value().is_some() {
+        let root = &read_root(json)?;
+        root.check_spelling(&OPTIONS)?;
+        if root.has("status") {
             return refuse("unknown member \"status\"; use provisioningStatus");
         }
         let id = read_id(kind, path_id, root)?;
-        let device_id = root.get("deviceId")?.text()?.filter(|_| id.group().is_none());
-        let devices_max = root.get("maxDevices")?.number()?;
+        let device_id = root.nonempty_text("deviceId")?.filter(|_| id.group().is_none());
+        let devices_max = root.number("maxDevices")?;
         if devices_max.is_some() && id.group().is_none() {
             return refuse("maxDevices is valid only for enrollment groups");
         }
         let statuses = [("enabled", false), ("disabled", true)];
-        let reprovisioning = root.get("reprovisionPolicy")?;
-        let policy = root.get("credentialPolicyName")?.text()?;
+        let reprovisioning = root.child("reprovisionPolicy")?;
+        let policy = root.nonempty_text("credentialPolicyName")?;
         let enrollment = Self {
             id,
-            device_id: device_id.map(DeviceId::new).transpose()?,
+            device_id: device_id.as_deref().map(DeviceId::new).transpose()?,
             devices_max,
-            attestation: read_attestation(kind, root.get("attestation")?, parse_certificate)?,
-            is_disabled: root.get("provisioningStatus")?.one_of(&statuses)?.unwrap_or(false),
-            iot_edge: root.get("capabilities")?.get("iotEdge")?.flag()?.unwrap_or(false),
-            initial_twin: read_initial_twin(root.get("initialTwin")?)?,
-            updates_hub: reprovisioning.get("updateHubAssignment")?.flag()?.unwrap_or(true),
-            migrates_data: reprovisioning.get("migrateDeviceData")?.flag()?.unwrap_or(true),
-            allocation: root.get("allocationPolicy")?.one_of(&POLICIES)?,
-            hubs: read_hubs(root.get("iotHubs")?)?,
-            hub: root.get("iotHubHostName")?.text()?.map(str::to_owned),
-            webhook: read_webhook(root.get("customAllocationDefinition")?)?,
-            device_information: root.get("optionalDeviceInformation")?.object()?.cloned(),
-            certificate_policy: policy
-                .or(root.get("certificatePolicyName")?.text()?)
-                .map(str::to_owned),
-            take_over: read_sources(root.get("takeOver")?)?,
+            attestation: read_attestation(kind, &root.child("attestation")?, parse_certificate)?,
+            is_disabled: root.one_of("provisioningStatus", &statuses)?.unwrap_or(false),
+            iot_edge: root.child("capabilities")?.flag("iotEdge")?.unwrap_or(false),
+            initial_twin: read_initial_twin(
+                root.object("initialTwin")?.cloned().unwrap_or_default(),
+            )?,
+            updates_hub: reprovisioning.flag("updateHubAssignment")?.unwrap_or(true),
+            migrates_data: reprovisioning.flag("migrateDeviceData")?.unwrap_or(true),
+            allocation: root.one_of("allocationPolicy", &POLICIES)?,
+            hubs: read_hubs(root)?,
+            hub: root.nonempty_text("iotHubHostName")?,
+            webhook: read_webhook(&root.child("customAllocationDefinition")?)?,
+            device_information: root.object("optionalDeviceInformation")?.cloned(),
+            certificate_policy: policy.or(root.nonempty_text("certificatePolicyName")?),
+            take_over: read_sources(root)?,
             etag: String::new(),
             created: UnixMs::default(),
             updated: UnixMs::default(),
@@ -163,22 +163,29 @@ impl Enrollment {
     }
 }
 
+pub(super) fn read_root(json: &Value) -> Result<ValueFields<'_>, HubError> {
+    json.as_object().map(ValueFields::new).ok_or_else(|| invalid("the body must be an object"))
+}
+
 pub(super) fn read_id(
     kind: EnrollmentKind,
     path_id: Option<&str>,
-    root: Field<'_>,
+    root: &ValueFields<'_>,
 ) -> Result<EnrollmentId, HubError> {
-    let member = root.get(kind.id_member())?;
-    let name = RegistrationId::new(path_id.map_or_else(|| member.required_text(), Ok)?)?;
-    if member.text()?.is_some_and(|id| !name.matches(id)) {
-        return Err(member.error("the id in the path"));
+    let member = kind.id_member();
+    let name = match path_id {
+        Some(id) => RegistrationId::new(id)?,
+        None => RegistrationId::new(&root.require(member, Fields::nonempty_text)?)?,
+    };
+    if root.nonempty_text(member)?.is_some_and(|id| !name.matches(&id)) {
+        return root.refuse(member, "must be the id in the path");
     }
     Ok(EnrollmentId { kind, name })
 }
 
 /// Also checks the sizes, so that the operator sees the error and not each device.
-pub(super) fn read_initial_twin(field: Field<'_>) -> Result<TwinUpdate, HubError> {
-    let twin = field.twin()?;
+pub(super) fn read_initial_twin(mut twin: Object) -> Result<TwinUpdate, HubError> {
+    let twin = TwinUpdate::take(&mut twin, SectionChange::Replace)?;
     let time = UnixMs::default();
     Twin::new(time).update(twin.clone(), &IfMatch::Any, &TwinLimits::DEFAULT, time)?;
     Ok(twin)
@@ -196,51 +203,54 @@ fn section(change: &Option<SectionChange>) -> Object {
     }
 }
 
-fn read_hubs(field: Field<'_>) -> Result<Vec<String>, HubError> {
-    let hubs: Option<Vec<String>> =
-        field.list()?.iter().map(|hub| hub.as_str().map(str::to_owned)).collect();
+fn read_hubs(root: &ValueFields<'_>) -> Result<Vec<String>, HubError> {
     // This hub counts too.
-    let hubs = hubs.filter(|hubs| hubs.len() <= LINKED_HUBS_MAX + 1);
-    hubs.ok_or_else(|| field.error(&format!("at most {} host names", LINKED_HUBS_MAX + 1)))
+    let max = LINKED_HUBS_MAX + 1;
+    let why = format!("must be at most {max} host names");
+    let hubs: Vec<String> = root.read("iotHubs", &why)?.unwrap_or_default();
+    if hubs.len() > max { root.refuse("iotHubs", &why) } else { Ok(hubs) }
 }
 
-fn read_sources(field: Field<'_>) -> Result<Vec<RegistrationId>, HubError> {
-    let sources: Option<Vec<RegistrationId>> =
-        field.list()?.iter().map(|source| RegistrationId::new(source.as_str()?).ok()).collect();
+fn read_sources(root: &ValueFields<'_>) -> Result<Vec<RegistrationId>, HubError> {
+    let sources: Option<Vec<RegistrationId>> = root
+        .list("takeOver")?
+        .iter()
+        .map(|source| RegistrationId::new(source.as_str()?).ok())
+        .collect();
     sources.filter(|sources| sources.len() <= GROUPS_MAX).ok_or_else(|| {
-        field.error(&format!("at most {GROUPS_MAX} ids of enrollments, or \"imported\""))
+        invalid(format!(
+            "takeOver must be at most {GROUPS_MAX} ids of enrollments, or \"imported\""
+        ))
     })
 }
 
-fn read_webhook(field: Field<'_>) -> Result<Option<AllocationWebhook>, HubError> {
-    let member = field.get("webhookUrl")?;
-    let Some(url) = member.text()? else { return Ok(None) };
+fn read_webhook(fields: &ValueFields<'_>) -> Result<Option<AllocationWebhook>, HubError> {
+    let Some(url) = fields.nonempty_text("webhookUrl")? else { return Ok(None) };
     let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
     if rest.is_none_or(str::is_empty) || url.len() > WEBHOOK_URL_BYTES_MAX {
-        let expected = format!("an http or https URL of at most {WEBHOOK_URL_BYTES_MAX} bytes");
-        return Err(member.error(&expected));
+        let why = format!("must be an http or https URL of at most {WEBHOOK_URL_BYTES_MAX} bytes");
+        return fields.refuse("webhookUrl", &why);
     }
-    let api_version = field.get("apiVersion")?.text()?.unwrap_or("2021-10-01").to_owned();
-    Ok(Some(AllocationWebhook { url: url.to_owned(), api_version }))
+    let api_version = fields.nonempty_text("apiVersion")?.unwrap_or_else(|| "2021-10-01".into());
+    Ok(Some(AllocationWebhook { url, api_version }))
 }
 
 fn read_attestation(
     kind: EnrollmentKind,
-    field: Field<'_>,
+    fields: &ValueFields<'_>,
     parse_certificate: CertificateParser,
 ) -> Result<Attestation, HubError> {
-    let member = field.get("type")?;
-    match member.text()?.map(str::to_ascii_lowercase).as_deref() {
+    match fields.text("type")?.map(|word| word.to_ascii_lowercase()).as_deref() {
         Some("symmetrickey") => {
-            let keys = field.get("symmetricKey")?;
+            let keys = fields.child("symmetricKey")?;
             let keys = SymmetricKeys {
-                primary: keys.get("primaryKey")?.text()?.unwrap_or_default().to_owned(),
-                secondary: keys.get("secondaryKey")?.text()?.unwrap_or_default().to_owned(),
+                primary: keys.text("primaryKey")?.unwrap_or_default(),
+                secondary: keys.text("secondaryKey")?.unwrap_or_default(),
             };
             AuthenticationRequest::Sas(keys.clone()).validate()?;
             Ok(Attestation::Keys(keys))
         }
-        Some("x509") => read_x509(kind, field.get("x509")?, parse_certificate),
+        Some("x509") => read_x509(kind, &fields.child("x509")?, parse_certificate),
         Some("tpm") => refuse("TPM attestation is not supported; use symmetricKey or x509"),
         _ => refuse("attestation.type must be symmetricKey or x509"),
     }
@@ -248,15 +258,15 @@ fn read_attestation(
 
 fn read_x509(
     kind: EnrollmentKind,
-    field: Field<'_>,
+    fields: &ValueFields<'_>,
     parse_certificate: CertificateParser,
 ) -> Result<Attestation, HubError> {
-    let certificates = field.get(certificates_member(kind))?;
-    let primary = read_certificate(certificates.get("primary")?, parse_certificate)?;
-    let secondary = read_certificate(certificates.get("secondary")?, parse_certificate)?;
-    let references = field.get("caReferences")?;
-    let first = references.get("primary")?.text()?.map(str::to_owned);
-    let second = references.get("secondary")?.text()?.map(str::to_owned);
+    let certificates = fields.child(certificates_member(kind))?;
+    let primary = read_certificate(&certificates.child("primary")?, parse_certificate)?;
+    let secondary = read_certificate(&certificates.child("secondary")?, parse_certificate)?;
+    let references = fields.child("caReferences")?;
+    let first = references.nonempty_text("primary")?;
+    let second = references.nonempty_text("secondary")?;
     match (primary.is_some() || secondary.is_some(), first.is_some() || second.is_some(), kind) {
         (true, false, _) => Ok(Attestation::Certificates { primary, secondary }),
         (false, true, EnrollmentKind::Group) => {
@@ -277,36 +287,37 @@ const fn certificates_member(kind: EnrollmentKind) -> &'static str {
 }
 
 fn read_certificate(
-    field: Field<'_>,
+    fields: &ValueFields<'_>,
     parse_certificate: CertificateParser,
 ) -> Result<Option<Box<EnrolledCertificate>>, HubError> {
-    if let Some(text) = field.get("certificate")?.text()? {
-        return parse_certificate(text).map(|certificate| Some(Box::new(certificate)));
+    if let Some(text) = fields.nonempty_text("certificate")? {
+        return parse_certificate(&text).map(|certificate| Some(Box::new(certificate)));
     }
-    let info = field.get("info")?;
-    if info.value().is_none() {
+    if !fields.has("info") {
         return Ok(None);
     }
-    let sha256 = info.get("sha256Thumbprint")?.required_text()?.to_ascii_uppercase();
+    let info = fields.child("info")?;
+    let sha256 = info.require("sha256Thumbprint", Fields::nonempty_text)?.to_ascii_uppercase();
     if !hex::decode(&sha256).is_ok_and(|bytes| bytes.len() == 32) {
         return refuse("sha256Thumbprint must have 64 hex digits");
     }
-    let version = info.get("version")?.number()?.unwrap_or(3);
+    let version = info.number("version")?.unwrap_or(3);
     Ok(Some(Box::new(EnrolledCertificate {
         der: Default::default(),
-        subject: info.get("subjectName")?.text()?.unwrap_or_default().to_owned(),
-        issuer: info.get("issuerName")?.text()?.unwrap_or_default().to_owned(),
-        sha1: info.get("sha1Thumbprint")?.text()?.unwrap_or_default().to_ascii_uppercase(),
+        subject: info.text("subjectName")?.unwrap_or_default(),
+        issuer: info.text("issuerName")?.unwrap_or_default(),
+        sha1: info.text("sha1Thumbprint")?.unwrap_or_default().to_ascii_uppercase(),
         sha256,
-        serial: info.get("serialNumber")?.text()?.unwrap_or_default().to_owned(),
-        not_before: read_time(info.get("notBeforeUtc")?)?,
-        not_after: read_time(info.get("notAfterUtc")?)?,
+        serial: info.text("serialNumber")?.unwrap_or_default(),
+        not_before: read_time(&info, "notBeforeUtc")?,
+        not_after: read_time(&info, "notAfterUtc")?,
         version: version.try_into().map_err(|_| invalid("version must be 1, 2 or 3"))?,
     })))
 }
 
-fn read_time(field: Field<'_>) -> Result<UnixMs, HubError> {
-    UnixMs::parse_iso8601(field.required_text()?).ok_or_else(|| field.error("an ISO 8601 time"))
+fn read_time(fields: &ValueFields<'_>, name: &str) -> Result<UnixMs, HubError> {
+    let time = UnixMs::parse_iso8601(&fields.require(name, Fields::nonempty_text)?);
+    time.map_or_else(|| fields.refuse(name, "must be an ISO 8601 time"), Ok)
 }
 
 fn certificate_json(certificate: &EnrolledCertificate) -> Value {

@@ -1,11 +1,11 @@
-//! JSON that the hub only passes on. It stays text, because parsed JSON needs up to 130 times as much memory.
+//! The JSON bodies of provisioning. Values that the hub only passes on stay text, because parsed JSON needs up to 130 times as much memory.
 
 use serde_json::Value;
-use serde_json::error::Category;
 
 use super::MESSAGE_BYTES_MAX;
-use crate::error::{HubError, invalid, refuse};
-use crate::json::{self, Members};
+use crate::error::{HubError, refuse};
+use crate::json::TextFields;
+use crate::twin::Object;
 
 /// The text of a valid JSON value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,8 +13,8 @@ pub struct JsonText(pub String);
 
 impl JsonText {
     /// The member `payload` of a device's request or of a webhook's response.
-    pub(super) fn read_payload(members: &Members) -> Option<Self> {
-        members.get("payload").map(|text| Self(text.to_owned()))
+    pub(super) fn read_payload(members: &TextFields) -> Option<Self> {
+        members.json("payload").map(|text| Self(text.to_owned()))
     }
 
     /// The text of an object with one more member, if `value` has one. `object` must have members.
@@ -29,14 +29,26 @@ impl JsonText {
 }
 
 /// Splits a JSON object into its members, without parsing them. An empty body is an object without members.
-pub(super) fn split_object(body: &[u8]) -> Result<Members, HubError> {
+pub(super) fn split_object(body: &[u8]) -> Result<TextFields, HubError> {
     if body.len() > MESSAGE_BYTES_MAX {
         return refuse(format!("body too large, the maximum is {MESSAGE_BYTES_MAX} bytes"));
     }
-    let body = if body.trim_ascii().is_empty() { &b"{}"[..] } else { body };
-    let members = json::read(body, |text| serde_json::from_slice(text));
-    members.map(Members).map_err(|error| match error.classify() {
-        Category::Data => invalid("the body must be a JSON object"),
-        _ => invalid(format!("the body must be valid JSON: {error}")),
-    })
+    TextFields::parse(or_empty_object(body))
+}
+
+/// Parses a JSON object. An empty body is an object without members.
+pub(super) fn parse_object(body: &[u8], bytes_max: usize) -> Result<Object, HubError> {
+    crate::twin::parse::read(or_empty_object(body), bytes_max)
+}
+
+fn or_empty_object(body: &[u8]) -> &[u8] {
+    if body.trim_ascii().is_empty() { b"{}" } else { body }
+}
+
+/// Removes the members of an object that are null. Several SDKs fail on null where they accept a missing member.
+pub(super) fn omit_nulls(mut object: Value) -> Value {
+    if let Value::Object(members) = &mut object {
+        members.retain(|_, value| !value.is_null());
+    }
+    object
 }

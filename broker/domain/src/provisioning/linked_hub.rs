@@ -5,14 +5,16 @@ use std::fmt;
 use serde_json::{Value, json};
 
 use super::enrollment_json::twin_json;
-use super::field::{Field, parse};
+use super::json_text::{parse_object, split_object};
 use crate::error::{HubError, refuse};
 use crate::ids::DeviceId;
+use crate::json::{Fields, ValueFields};
 use crate::limits::IMPORT_LINE_BYTES_MAX;
 use crate::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ImportItem, RegistryOperation, TwinImport,
 };
 use crate::twin::parse::take_reported;
+use crate::twin::{SectionChange, TwinUpdate};
 
 /// The highest weight, as in Azure.
 pub const WEIGHT_MAX: u32 = 1000;
@@ -49,23 +51,22 @@ impl fmt::Debug for LinkedHub {
 
 /// Reads the body of a request that links a hub. Returns its connection string and its weight.
 pub fn read_link(body: &[u8]) -> Result<(String, u32), HubError> {
-    let json = parse(body, super::MESSAGE_BYTES_MAX)?;
-    crate::json::check_members("the body", &json, &["connectionString", "weight", "hostName"])?;
-    let root = Field::root(&json);
-    let member = root.get("weight")?;
-    let weight =
-        u32::try_from(member.number()?.unwrap_or(0)).ok().filter(|weight| *weight <= WEIGHT_MAX);
-    let weight = weight.ok_or_else(|| member.error(&format!("between 0 and {WEIGHT_MAX}")))?;
-    Ok((root.get("connectionString")?.required_text()?.to_owned(), weight))
+    let fields = split_object(body)?;
+    fields.allow_only(&["connectionString", "weight", "hostName"])?;
+    let weight = u32::try_from(fields.number("weight")?.unwrap_or(0)).unwrap_or(u32::MAX);
+    if weight > WEIGHT_MAX {
+        return refuse(format!("weight must be between 0 and {WEIGHT_MAX}"));
+    }
+    Ok((fields.require("connectionString", Fields::nonempty_text)?, weight))
 }
 
 /// Reads the response to `GET /devices/{id}`. Returns the identity and its ETag.
 pub fn read_identity(device: &DeviceId, body: &[u8]) -> Result<(DeviceRequest, String), HubError> {
-    let mut json = parse(body, RESPONSE_BYTES_MAX)?;
-    let etag = Field::root(&json).get("etag")?.required_text()?.to_owned();
+    let mut json = parse_object(body, RESPONSE_BYTES_MAX)?;
+    let etag = ValueFields::new(&json).require("etag", Fields::nonempty_text)?;
     // An item of an import differs only in the name of the id.
-    json["id"] = device.as_str().into();
-    match ImportItem::parse(json.to_string().as_bytes()).map_err(|fault| fault.error)?.operation {
+    json.insert("id".into(), device.as_str().into());
+    match ImportItem::from_object(json).map_err(|fault| fault.error)?.operation {
         RegistryOperation::PutDevice { request, .. } => Ok((request, etag)),
         _ => refuse("the body must be a device"),
     }
@@ -73,10 +74,9 @@ pub fn read_identity(device: &DeviceId, body: &[u8]) -> Result<(DeviceRequest, S
 
 /// Reads the response to `GET /twins/{id}`.
 pub fn read_twin(body: &[u8]) -> Result<TwinImport, HubError> {
-    let json = parse(body, RESPONSE_BYTES_MAX)?;
-    let root = Field::root(&json);
-    let reported = take_reported(&mut root.object()?.cloned().unwrap_or_default())?;
-    Ok(TwinImport { update: root.twin()?, precondition: IfMatch::Any, reported })
+    let mut json = parse_object(body, RESPONSE_BYTES_MAX)?;
+    let update = TwinUpdate::take(&mut json, SectionChange::Replace)?;
+    Ok(TwinImport { update, precondition: IfMatch::Any, reported: take_reported(&mut json)? })
 }
 
 /// Whether a refused request can succeed when the registration is repeated. A bulk request has the status 400 for all errors
@@ -91,8 +91,14 @@ pub fn is_temporary(status: u16, body: &[u8]) -> bool {
         "GenericTimeout",
         "ServerError",
     ];
-    let json = parse(body, RESPONSE_BYTES_MAX).unwrap_or_default();
-    matches!(status, 409 | 412) || CODES.iter().any(|code| json["errors"][0]["errorCode"] == *code)
+    matches!(status, 409 | 412)
+        || first_error_code(body).is_some_and(|code| CODES.contains(&&*code))
+}
+
+fn first_error_code(body: &[u8]) -> Option<String> {
+    let json = parse_object(body, RESPONSE_BYTES_MAX).ok()?;
+    let first = ValueFields::new(&json).list("errors").ok()?.first()?;
+    ValueFields::new(first.as_object()?).text("errorCode").ok()?
 }
 
 /// The body of a bulk request that creates an identity, or updates the one with this ETag. No other request sets

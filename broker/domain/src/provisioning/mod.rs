@@ -9,7 +9,6 @@ mod attestation;
 pub mod device_api;
 mod enrollment;
 mod enrollment_json;
-mod field;
 mod id;
 mod json_text;
 pub mod linked_hub;

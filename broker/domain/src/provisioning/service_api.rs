@@ -2,13 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::enrollment_json::read_id;
-use super::field::{Field, parse};
+use super::enrollment_json::{read_id, read_root};
+use super::json_text::{parse_object, split_object};
 use super::{
     CertificateParser, CertificateStatus, ENROLLMENT_BYTES_MAX, Enrollment, EnrollmentId,
-    EnrollmentKind, Hubs, MESSAGE_BYTES_MAX, Registration,
+    EnrollmentKind, Hubs, Registration,
 };
 use crate::error::{HubError, check_size, invalid, refuse, truncate};
+use crate::json::{Fields, ValueFields};
 use crate::limits::{BULK_ITEMS_MAX, DEVICE_ID_CHARS_MAX};
 use crate::registry::{IfMatch, PutMode};
 use crate::time::UnixMs;
@@ -23,7 +24,8 @@ pub fn read_enrollment(
     body: &[u8],
     parse_certificate: CertificateParser,
 ) -> Result<Enrollment, HubError> {
-    Enrollment::from_json(kind, Some(id), &parse(body, ENROLLMENT_BYTES_MAX)?, parse_certificate)
+    let json = parse_object(body, ENROLLMENT_BYTES_MAX)?.into();
+    Enrollment::from_json(kind, Some(id), &json, parse_certificate)
 }
 
 /// The change of one item of a bulk request.
@@ -51,25 +53,28 @@ pub fn read_bulk(
     body: &[u8],
     parse_certificate: CertificateParser,
 ) -> Result<Vec<BulkItem>, HubError> {
-    let json = parse(body, BULK_BYTES_MAX)?;
-    let root = Field::root(&json);
-    let mode = root.get("mode")?.one_of(&[
-        ("create", BulkMode::Create),
-        ("update", BulkMode::Update),
-        ("updateIfMatchETag", BulkMode::UpdateIfMatch),
-        ("createOrUpdate", BulkMode::CreateOrUpdate),
-        ("delete", BulkMode::Delete),
-    ])?;
+    let json = parse_object(body, BULK_BYTES_MAX)?;
+    let root = ValueFields::new(&json);
+    let mode = root.one_of(
+        "mode",
+        &[
+            ("create", BulkMode::Create),
+            ("update", BulkMode::Update),
+            ("updateIfMatchETag", BulkMode::UpdateIfMatch),
+            ("createOrUpdate", BulkMode::CreateOrUpdate),
+            ("delete", BulkMode::Delete),
+        ],
+    )?;
     let mode = mode.ok_or_else(|| invalid("mode is required"))?;
     let is_group = kind == EnrollmentKind::Group;
-    let member = root.get(if is_group { "enrollmentGroups" } else { "enrollments" })?;
-    let items = member.list()?;
+    let member = if is_group { "enrollmentGroups" } else { "enrollments" };
+    let items = root.list(member)?;
     if !(1..=BULK_ITEMS_MAX).contains(&items.len()) {
-        return Err(member.error(&format!("an array of 1 to {BULK_ITEMS_MAX} items")));
+        return root.refuse(member, &format!("must be an array of 1 to {BULK_ITEMS_MAX} items"));
     }
     let items = items.iter().map(|item| {
-        let id = Field::root(item).get(kind.id_member()).and_then(Field::text);
-        let id = truncate(id.ok().flatten().unwrap_or_default(), DEVICE_ID_CHARS_MAX);
+        let id = read_root(item).and_then(|item| item.text(kind.id_member()));
+        let id = truncate(&id.ok().flatten().unwrap_or_default(), DEVICE_ID_CHARS_MAX);
         (id, read_item(kind, mode, item, parse_certificate))
     });
     Ok(items.collect())
@@ -82,15 +87,15 @@ fn read_item(
     parse_certificate: CertificateParser,
 ) -> Result<EnrollmentChange, HubError> {
     check_size(item.to_string().len(), ENROLLMENT_BYTES_MAX)?;
-    let root = Field::root(item);
+    let root = read_root(item)?;
     let mode = match mode {
         BulkMode::Create => PutMode::Create,
         BulkMode::Update => PutMode::Update(IfMatch::Any),
         BulkMode::UpdateIfMatch => {
-            PutMode::Update(IfMatch::parse(root.get("etag")?.required_text()?))
+            PutMode::Update(IfMatch::parse(&root.require("etag", Fields::nonempty_text)?))
         }
         BulkMode::CreateOrUpdate => PutMode::CreateOrUpdate(IfMatch::Any),
-        BulkMode::Delete => return read_id(kind, None, root).map(EnrollmentChange::Delete),
+        BulkMode::Delete => return read_id(kind, None, &root).map(EnrollmentChange::Delete),
     };
     let enrollment = Enrollment::from_json(kind, None, item, parse_certificate)?;
     Ok(EnrollmentChange::Put(Box::new(enrollment), mode))
@@ -110,8 +115,8 @@ pub fn bulk_json(kind: EnrollmentKind, errors: &[(String, HubError)]) -> Value {
 
 /// Checks that a query selects everything. Azure documents no other queries.
 pub fn check_query(body: &[u8]) -> Result<(), HubError> {
-    let json = parse(body, MESSAGE_BYTES_MAX)?;
-    let query = Field::root(&json).get("query")?.text()?.unwrap_or("*").to_ascii_lowercase();
+    let query = split_object(body)?.nonempty_text("query")?;
+    let query = query.as_deref().unwrap_or("*").to_ascii_lowercase();
     // `az iot dps` sends the text of a Python dictionary that contains the query.
     let inner = query.split_once("'query': '").and_then(|(_, rest)| rest.strip_suffix("'}"));
     match inner.unwrap_or(&query).split_whitespace().collect::<Vec<_>>()[..] {

@@ -4,15 +4,15 @@ use base64::Engine as _;
 use serde_json::json;
 
 use super::enrollment_json::read_initial_twin;
-use super::field::{Field, omit_nulls, parse};
-use super::json_text::split_object;
+use super::json_text::{omit_nulls, parse_object, split_object};
 use super::{
     Allocation, Attested, Credential, Enrollment, HubName, Hubs, JsonText, MESSAGE_BYTES_MAX,
     Placement, Refusal, RefusalCause, RegistrationId, Secrets,
 };
 use crate::HubError;
 use crate::auth::symmetric_keys::BASE64;
-use crate::error::{invalid, truncate};
+use crate::error::truncate;
+use crate::json::Fields;
 
 /// The data of one call.
 pub struct WebhookCall<'a> {
@@ -71,12 +71,11 @@ impl WebhookCall<'_> {
 /// Returns the chosen host name, and the rest of the decision.
 fn read(body: &[u8], enrollment: &Enrollment) -> Result<(String, Allocation), HubError> {
     let members = split_object(body)?;
-    let initial_twin = match members.get("initialTwin") {
-        Some(twin) => read_initial_twin(Field::root(&parse(twin.as_bytes(), MESSAGE_BYTES_MAX)?))?,
+    let initial_twin = match members.json("initialTwin") {
+        Some(twin) => read_initial_twin(parse_object(twin.as_bytes(), MESSAGE_BYTES_MAX)?)?,
         None => enrollment.initial_twin.clone(),
     };
     let payload = JsonText::read_payload(&members);
-    let host = members.text("iotHubHostName")?.filter(|host| !host.is_empty());
-    let host = host.ok_or_else(|| invalid("iotHubHostName is required"))?;
+    let host = members.require("iotHubHostName", Fields::nonempty_text)?;
     Ok((host, Allocation { hub: HubName::Own, initial_twin, payload }))
 }

@@ -27,10 +27,7 @@ pub use import::{
 };
 pub use module::{ModuleRequest, PutModule, module_name, put_module};
 pub use regenerate::{PolicyKey, RegenerateRequest, RotatedKeys};
-pub use request::{
-    AUTHENTICATION_OPTIONS, AuthenticationRequest, DEVICE_OPTIONS, DeviceRequest, Fresh,
-    write_members,
-};
+pub use request::{AuthenticationRequest, DeviceRequest, Fresh, write_members};
 pub use update::update;
 
 /// Whether an identity must exist when it is created or updated.

@@ -7,10 +7,12 @@ use serde_json::{Value, json};
 use crate::auth::SymmetricKeys;
 use crate::device::Authentication;
 use crate::error::{HubError, check_size, invalid, refuse};
-use crate::ids::{DeviceId, IdentityId, ModuleId};
-use crate::json;
+use crate::ids::{IdentityId, ModuleId};
+use crate::json::{self, ValueFields};
 use crate::limits::{BULK_ITEMS_MAX, REGENERATE_JSON_BYTES_MAX};
 use crate::registry::import::ItemFault;
+use crate::registry::import::item::read_identity;
+use crate::twin::Object;
 
 /// `policyKey`: the keys to replace. The names are those of the service client in the `az iot` extension.
 /// [`PolicyKey::parse`] also accepts the short names of its command line.
@@ -86,22 +88,25 @@ impl RegenerateRequest {
     /// Parses the body: `policyKey`, and in `devices` 1 to [`BULK_ITEMS_MAX`] objects with `id` and `moduleId`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         check_size(body.len(), REGENERATE_JSON_BYTES_MAX)?;
-        let body: Value = json::read(body, |body| serde_json::from_slice(body))
-            .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
-        let policy_key =
-            json::get(&body, "policyKey").as_str().and_then(PolicyKey::parse).ok_or_else(|| {
-                invalid("policyKey must be one of: primaryKey, secondaryKey, both, swap")
-            })?;
-        let items = json::get(&body, "devices").as_array().filter(|items| !items.is_empty());
-        let items =
-            items.ok_or_else(|| invalid("devices must be an array with at least one element"))?;
+        let body = json::parse(body, "a JSON object")?;
+        let body = ValueFields::new(&body);
+        let policy_key = body.text("policyKey")?.as_deref().and_then(PolicyKey::parse);
+        let policy_key = policy_key.ok_or_else(|| {
+            invalid("policyKey must be one of: primaryKey, secondaryKey, both, swap")
+        })?;
+        let items = body.list("devices")?;
+        if items.is_empty() {
+            return refuse("devices must be an array with at least one element");
+        }
         if items.len() > BULK_ITEMS_MAX {
             return Err(HubError::TooManyItems { max: BULK_ITEMS_MAX });
         }
         let mut seen = HashSet::new();
-        let identities = items
-            .iter()
-            .map(|item| read_unique(item, &mut seen).map_err(|error| fault(item, error)));
+        let no_members = Object::new();
+        let identities = items.iter().map(|item| {
+            let item = ValueFields::new(item.as_object().unwrap_or(&no_members)).in_item();
+            read_unique(&item, &mut seen).map_err(|error| fault(&item, error))
+        });
         Ok(Self { policy_key, identities: identities.collect() })
     }
 
@@ -133,26 +138,21 @@ impl RegenerateRequest {
 
 /// Reads the identity in an item. Fails if an earlier item has the same one, because the response could not tell which
 /// of the two new keys is valid.
-fn read_unique(item: &Value, seen: &mut HashSet<IdentityId>) -> Result<IdentityId, HubError> {
-    let device = json::get(item, "id")
-        .as_str()
-        .ok_or_else(|| HubError::Malformed("id is required".into()))?;
-    let device = DeviceId::new(device)?;
-    let module = json::get(item, "moduleId").as_str().filter(|module| !module.is_empty());
-    let identity = IdentityId { device, module: module.map(ModuleId::new).transpose()? };
+fn read_unique(
+    item: &ValueFields<'_>,
+    seen: &mut HashSet<IdentityId>,
+) -> Result<IdentityId, HubError> {
+    let identity = read_identity(item)?;
     if !seen.insert(identity.clone()) {
         return Err(HubError::DefinedTwice(identity.to_string()));
     }
     Ok(identity)
 }
 
-fn fault(item: &Value, error: HubError) -> ItemFault {
+fn fault(item: &ValueFields<'_>, error: HubError) -> ItemFault {
     ItemFault {
-        device: json::get(item, "id").as_str().unwrap_or_default().to_owned(),
-        module: json::get(item, "moduleId")
-            .as_str()
-            .filter(|module| !module.is_empty())
-            .map(str::to_owned),
+        device: item.text("id").ok().flatten().unwrap_or_default(),
+        module: item.nonempty_text("moduleId").ok().flatten(),
         mode: None,
         error,
     }

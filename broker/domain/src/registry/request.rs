@@ -1,25 +1,23 @@
 //! Requests to create or update devices.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, GroupTag, Thumbprints};
-use crate::error::{HubError, refuse};
+use crate::error::{HubError, refuse, truncate};
 use crate::ids::DeviceId;
-use crate::json::check_spelling;
+use crate::json::{Fields, Members};
 use crate::limits::{PARENT_SCOPES_MAX, RECORD_TEXT_BYTES_MAX, STATUS_REASON_CHARS_MAX};
 use crate::registry::create::authentication;
-use crate::registry::import::item::{excerpt, inner, member, text};
 use crate::registry::scope::scopes;
 use crate::time::UnixMs;
 use crate::twin::Object;
 
 /// The members of a device whose default would hide a misspelled name.
-pub const DEVICE_OPTIONS: [&str; 4] =
-    ["status", "capabilities.iotEdge", "deviceScope", "parentScopes"];
+const DEVICE_OPTIONS: [&str; 4] = ["status", "capabilities.iotEdge", "deviceScope", "parentScopes"];
 
 /// The same for the credentials of a device or module.
-pub const AUTHENTICATION_OPTIONS: [&str; 5] = [
+const AUTHENTICATION_OPTIONS: [&str; 5] = [
     "authentication.type",
     "authentication.symmetricKey.primaryKey",
     "authentication.symmetricKey.secondaryKey",
@@ -41,6 +39,44 @@ pub enum AuthenticationRequest {
 }
 
 impl AuthenticationRequest {
+    /// Reads the member `authentication` of a device or module.
+    pub fn read<M: Members>(identity: &Fields<M>) -> Result<Self, HubError> {
+        identity.check_spelling(&AUTHENTICATION_OPTIONS)?;
+        let fields = identity.child("authentication")?;
+        let keys = fields.child("symmetricKey")?;
+        let keys = SymmetricKeys {
+            primary: keys.text("primaryKey")?.unwrap_or_default(),
+            secondary: keys.text("secondaryKey")?.unwrap_or_default(),
+        };
+        // In older export files, `x509Thumbprint` is called `thumbprint`.
+        let (current, older) = (fields.child("x509Thumbprint")?, fields.child("thumbprint")?);
+        let [primary, secondary] = ["primaryThumbprint", "secondaryThumbprint"]
+            .map(|name| if current.has(name) { &current } else { &older }.nonempty_text(name));
+        let thumbprints = Thumbprints { primary: primary?, secondary: secondary? };
+        let Some(kind) = fields.text("type")? else {
+            // Clients with the oldest API versions omit the type, so it is derived from the other members.
+            let has_thumbprint = thumbprints != Thumbprints::default();
+            return Ok(if has_thumbprint {
+                Self::SelfSigned(thumbprints)
+            } else {
+                Self::Sas(keys)
+            });
+        };
+        match kind.to_ascii_lowercase().as_str() {
+            "sas" => Ok(Self::Sas(keys)),
+            "selfsigned" => Ok(Self::SelfSigned(thumbprints)),
+            "certificateauthority" => Ok(Self::CertificateAuthority),
+            "none" => Ok(Self::None),
+            _ => {
+                let found = truncate(&kind, 64);
+                let why = format!(
+                    "must be one of: sas, selfSigned, certificateAuthority, none; found {found:?}"
+                );
+                fields.refuse("authentication.type", &why)
+            }
+        }
+    }
+
     pub fn validate(&self) -> Result<(), HubError> {
         match self {
             Self::Sas(keys) => [&keys.primary, &keys.secondary]
@@ -84,6 +120,33 @@ pub struct DeviceRequest {
 }
 
 impl DeviceRequest {
+    /// Reads the body of a request, a line of an import or an item of a bulk request.
+    pub fn read<M: Members>(id: DeviceId, fields: &Fields<M>) -> Result<Self, HubError> {
+        fields.check_spelling(&DEVICE_OPTIONS)?;
+        let status = match fields.text("status")? {
+            None => DeviceStatus::default(),
+            Some(word) => match DeviceStatus::parse(&word) {
+                Some(status) => status,
+                None => {
+                    return fields.refuse(
+                        "status",
+                        &format!("must be enabled or disabled; found {:?}", truncate(&word, 64)),
+                    );
+                }
+            },
+        };
+        Ok(Self {
+            id,
+            status,
+            status_reason: fields.text("statusReason")?,
+            authentication: AuthenticationRequest::read(fields)?,
+            iot_edge: fields.child("capabilities")?.flag("iotEdge")?.unwrap_or(false),
+            device_scope: fields.text("deviceScope")?,
+            parent_scopes: fields.texts("parentScopes")?,
+            group: None,
+        })
+    }
+
     /// A request with only an id: an enabled device with generated keys.
     pub fn new(id: DeviceId) -> Self {
         Self {
@@ -175,47 +238,6 @@ pub fn write_members(device: &DeviceIdentity) -> Object {
         ("parentScopes", json!(device.parent_scopes)),
     ];
     members.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-/// Reads the members from an import line or an item of a bulk request.
-pub(super) fn read_members(
-    object: &Object,
-    id: DeviceId,
-    authentication: AuthenticationRequest,
-) -> Result<DeviceRequest, HubError> {
-    check_spelling(object, &DEVICE_OPTIONS)?;
-    let status = match text(object, "status")? {
-        None => DeviceStatus::default(),
-        Some(word) => DeviceStatus::parse(&word).ok_or_else(|| {
-            HubError::Malformed(format!("status {:?} must be enabled or disabled", excerpt(&word)))
-        })?,
-    };
-    let iot_edge = match inner(object, "capabilities")?.and_then(|c| member(c, "iotEdge")) {
-        None => false,
-        Some(Value::Bool(edge)) => *edge,
-        Some(_) => {
-            return Err(HubError::Malformed("capabilities.iotEdge must be true or false".into()));
-        }
-    };
-    let parent_scopes = match member(object, "parentScopes") {
-        None => Some(Vec::new()),
-        Some(Value::Array(scopes)) => {
-            scopes.iter().map(|scope| scope.as_str().map(str::to_owned)).collect()
-        }
-        Some(_) => None,
-    };
-    Ok(DeviceRequest {
-        id,
-        status,
-        status_reason: text(object, "statusReason")?,
-        authentication,
-        iot_edge,
-        device_scope: text(object, "deviceScope")?,
-        parent_scopes: parent_scopes.ok_or_else(|| {
-            HubError::Malformed("parentScopes must be an array of strings".into())
-        })?,
-        group: None,
-    })
 }
 
 /// Checks that a thumbprint is a SHA-1 or SHA-256 in hexadecimal.

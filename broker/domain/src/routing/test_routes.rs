@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use super::json::fields::Fields;
 use super::json::read::{parse_body, read_route};
 use super::route::Route;
 use super::table::{Destination, RoutingTable};
 use super::view::MessageView;
 use crate::HubError;
 use crate::event::{AppProperty, D2cMessage, MessageSource};
+use crate::json::ValueFields;
 use crate::query::{Condition, Datum, Dialect, QueryError, Row, Step, walk};
 use crate::time::UnixMs;
 
@@ -42,24 +42,24 @@ impl TestAllRoutes {
     /// Parses the request body: `routingSource` (default: DeviceMessages), `message` and `twin`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = parse_body(body)?;
-        let fields = Fields::of("request", &body)?;
+        let fields = ValueFields::of("request", &body)?;
         fields.allow_only(&["routingSource", "message", "twin"])?;
         let source = match fields.text("routingSource")? {
             None => MessageSource::Telemetry,
-            Some(name) => match MessageSource::of_route(name) {
+            Some(name) => match MessageSource::of_route(&name) {
                 Some(source) => source,
-                None => return fields.invalid("routingSource", "is not a valid route source"),
+                None => return fields.refuse("routingSource", "is not a valid route source"),
             },
         };
         Self::of(source, &fields)
     }
 
-    fn of(source: MessageSource, fields: &Fields<'_>) -> Result<Self, HubError> {
+    fn of(source: MessageSource, fields: &ValueFields<'_>) -> Result<Self, HubError> {
         let message = match fields.value("message") {
-            Some(message) => read_message(&Fields::of("message", message)?)?,
+            Some(message) => read_message(&ValueFields::of("message", message)?)?,
             None => D2cMessage::default(),
         };
-        let twin = fields.members("twin")?.cloned().unwrap_or_default();
+        let twin = fields.object("twin")?.cloned().unwrap_or_default();
         Ok(Self { source, message, twin: JsonTwin(Value::Object(twin)) })
     }
 
@@ -91,10 +91,10 @@ impl TestRoute {
     /// Parses the request body: `route`, `message` and `twin`.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         let body = parse_body(body)?;
-        let fields = Fields::of("request", &body)?;
+        let fields = ValueFields::of("request", &body)?;
         fields.allow_only(&["route", "routingSource", "message", "twin"])?;
         let Some(route) = fields.value("route") else {
-            return fields.invalid("route", "is required");
+            return fields.refuse("route", "is required");
         };
         let route = read_route(route)?;
         Ok(Self { trial: TestAllRoutes::of(route.source, &fields)?, route })
@@ -122,14 +122,11 @@ impl TestRoute {
     }
 }
 
-fn read_message(fields: &Fields<'_>) -> Result<D2cMessage, HubError> {
+fn read_message(fields: &ValueFields<'_>) -> Result<D2cMessage, HubError> {
     fields.allow_only(&["body", "appProperties", "systemProperties"])?;
     let body = fields.text("body")?.unwrap_or_default();
-    let mut message = D2cMessage { body: body.to_owned().into(), ..D2cMessage::default() };
-    for (name, value) in fields.members("systemProperties")?.into_iter().flatten() {
-        let Some(text) = value.as_str() else {
-            return fields.invalid("systemProperties", "must contain only strings");
-        };
+    let mut message = D2cMessage { body: body.into(), ..D2cMessage::default() };
+    for (name, text) in fields.text_map("systemProperties")? {
         let system = &mut message.system;
         let place = match name.to_ascii_lowercase().as_str() {
             "messageid" => &mut system.message_id,
@@ -143,19 +140,15 @@ fn read_message(fields: &Fields<'_>) -> Result<D2cMessage, HubError> {
             // Values that the hub normally sets. Conditions find them as application properties.
             _ => {
                 let name = format!("${name}");
-                let value = Some(text.to_owned());
+                let value = Some(text);
                 message.properties.push(AppProperty { name, value });
                 continue;
             }
         };
-        *place = Some(text.to_owned());
+        *place = Some(text);
     }
-    for (name, value) in fields.members("appProperties")?.into_iter().flatten() {
-        let Some(text) = value.as_str() else {
-            return fields.invalid("appProperties", "must contain only strings");
-        };
-        let property = AppProperty { name: name.clone(), value: Some(text.to_owned()) };
-        message.properties.push(property);
+    for (name, text) in fields.text_map("appProperties")? {
+        message.properties.push(AppProperty { name, value: Some(text) });
     }
     Ok(message)
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::error::{HubError, invalid, refuse};
 use crate::ids::DeviceId;
-use crate::json;
+use crate::json::{self, ValueFields};
 use crate::limits::TWIN_JSON_BYTES_MAX;
 use crate::twin::document::Object;
 use crate::twin::merge::difference;
@@ -103,15 +103,14 @@ pub fn patch(body: &[u8], twin: &Twin) -> Result<TwinUpdate, HubError> {
         return refuse(format!("body too large, the maximum is {TWIN_JSON_BYTES_MAX} bytes"));
     }
     json::memory::check_text(body, TWIN_JSON_BYTES_MAX)?;
-    let steps: Vec<Value> = json::read(body, |body| serde_json::from_slice(body))
-        .map_err(|error| invalid(format!("the body must be a JSON Patch: {error}")))?;
+    let steps: Vec<Value> = json::parse(body, "a JSON Patch")?;
     if steps.is_empty() || steps.len() > STEPS_MAX {
         return refuse(format!("a JSON Patch must have 1 to {STEPS_MAX} operations"));
     }
     let mut desired = twin.desired.values.clone();
     for step in &steps {
-        let path =
-            json::get(step, "path").as_str().ok_or_else(|| invalid("operation without path"))?;
+        let path = step.as_object().and_then(|step| ValueFields::new(step).value("path")?.as_str());
+        let path = path.ok_or_else(|| invalid("operation without path"))?;
         let mut names = parse_pointer(path)?;
         let last = names.pop().ok_or_else(|| invalid("the root cannot be patched"))?;
         let mut parent = &mut desired;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::error::{HubError, invalid, refuse};
-use crate::json;
+use crate::json::{self, ValueFields};
 use crate::limits::TWIN_JSON_BYTES_MAX;
 use crate::twin::check::check;
 use crate::twin::document::Object;
@@ -30,11 +30,11 @@ impl TwinUpdate {
         let mut twin = read(body, TWIN_JSON_BYTES_MAX)?;
         normalize_section_names(&mut twin);
         // Clients send whole twins back, so unknown members are normal. These ones are misplaced properties.
-        if json::member(twin.iter(), "desired").is_some_and(|desired| !desired.is_null()) {
+        let fields = ValueFields::new(&twin);
+        if fields.has("desired") {
             return refuse("desired must be a member of properties");
         }
-        let properties = twin.get("properties").unwrap_or(&Value::Null);
-        json::check_members("properties", properties, &["desired", "reported"])?;
+        fields.child("properties")?.named("properties").allow_only(&["desired", "reported"])?;
         let desired = twin.get("properties").and_then(|properties| properties.get("desired"));
         let [no_tags, no_desired] = [twin.get("tags"), desired].map(|s| s == Some(&Value::Null));
         let mut update = Self::take(&mut twin, change)?;
@@ -54,7 +54,7 @@ impl TwinUpdate {
         change: fn(Object) -> SectionChange,
     ) -> Result<Self, HubError> {
         normalize_section_names(twin);
-        json::check_spelling(twin, &["tags", "properties.desired"])?;
+        ValueFields::new(twin).check_spelling(&["tags", "properties.desired"])?;
         let tags = take_section(twin, "tags", "tags")?;
         let desired = match properties(twin)? {
             Some(properties) => take_section(properties, "desired", "properties.desired")?,

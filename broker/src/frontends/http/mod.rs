@@ -19,7 +19,6 @@ pub mod health;
 mod held_body;
 mod idle;
 mod listener;
-mod object;
 mod openapi;
 mod operation;
 mod provisioning;

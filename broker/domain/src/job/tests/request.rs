@@ -57,8 +57,8 @@ fn invalid_requests_are_refused() {
     let twin = |part: &str| format!(r#"{{"type":"scheduleUpdateTwin","updateTwin":{part}}}"#);
     let with = |rest: &str| METHOD.replacen('{', &format!("{{{rest},"), 1);
     for (body, why) in [
-        (String::new(), "must be a job in JSON"),
-        ("[]".into(), "must be a job in JSON"),
+        (String::new(), "must be valid JSON"),
+        ("[]".into(), "must be a JSON object"),
         ("{}".into(), "type is required"),
         (r#"{"type":7}"#.into(), "type must be a string"),
         (r#"{"type":"reboot"}"#.into(), "must be scheduleUpdateTwin"),

@@ -2,12 +2,10 @@
 
 use std::fmt;
 
-use serde_json::Value;
-
-use crate::error::{HubError, check_size, invalid, refuse};
+use crate::error::{HubError, check_size, refuse};
 use crate::job::status::JobType;
 use crate::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
-use crate::json;
+use crate::json::{Fields, TextFields};
 use crate::limits::{BLOB_NAME_CHARS_MAX, CONTAINER_URI_BYTES_MAX};
 
 /// The largest body: two URIs, two names, and the other members.
@@ -112,10 +110,9 @@ impl TransferRequest {
     /// exists in Azure.
     pub fn parse(body: &[u8]) -> Result<Self, HubError> {
         check_size(body.len(), BODY_BYTES_MAX)?;
-        json::check_spelling_in_text(body, &Self::OPTIONS)?;
-        let body: Value = json::read(body, |body| serde_json::from_slice(body))
-            .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))?;
-        match read_text(&body, "storageAuthenticationType")? {
+        let body = TextFields::parse(body)?;
+        body.check_spelling(&Self::OPTIONS)?;
+        match body.nonempty_text("storageAuthenticationType")? {
             None => {}
             Some(word) if word.eq_ignore_ascii_case("keyBased") => {}
             Some(word) if word.eq_ignore_ascii_case("identityBased") => {
@@ -126,12 +123,12 @@ impl TransferRequest {
             }
             Some(_) => return refuse("storageAuthenticationType must be keyBased"),
         }
-        let kind = read_text(&body, "type")?.ok_or_else(|| invalid("type is required"))?;
+        let kind = body.require("type", Fields::nonempty_text)?;
         let direction = match JobType::parse(&kind) {
             Some(JobType::Export) => TransferDirection::Export {
                 output: read_container(&body, "outputBlobContainerUri")?,
                 blob: read_blob(&body, "outputBlobName", DEVICES_BLOB)?,
-                without_keys: read_flag(&body, "excludeKeysInExport")?,
+                without_keys: body.flag("excludeKeysInExport")?.unwrap_or(false),
             },
             Some(JobType::Import) => TransferDirection::Import {
                 input: read_container(&body, "inputBlobContainerUri")?,
@@ -142,7 +139,7 @@ impl TransferRequest {
                 return refuse("type must be export or import");
             }
         };
-        let configurations = if read_flag(&body, "includeConfigurations")? {
+        let configurations = if body.flag("includeConfigurations")?.unwrap_or(false) {
             Some(read_blob(&body, "configurationsBlobName", CONFIGURATIONS_BLOB)?)
         } else {
             None
@@ -156,13 +153,13 @@ impl TransferRequest {
     }
 }
 
-fn read_container(body: &Value, name: &str) -> Result<ContainerUri, HubError> {
-    let uri = read_text(body, name)?.ok_or_else(|| invalid(format!("{name} is required")))?;
+fn read_container(body: &TextFields, name: &str) -> Result<ContainerUri, HubError> {
+    let uri = body.require(name, Fields::nonempty_text)?;
     ContainerUri::new(name, uri)
 }
 
-fn read_blob(body: &Value, name: &str, default: &str) -> Result<String, HubError> {
-    let blob = read_text(body, name)?.unwrap_or_else(|| default.to_owned());
+fn read_blob(body: &TextFields, name: &str, default: &str) -> Result<String, HubError> {
+    let blob = body.nonempty_text(name)?.unwrap_or_else(|| default.to_owned());
     if blob.chars().count() > BLOB_NAME_CHARS_MAX {
         return refuse(format!("{name} too long, the maximum is {BLOB_NAME_CHARS_MAX} characters"));
     }
@@ -171,25 +168,4 @@ fn read_blob(body: &Value, name: &str, default: &str) -> Result<String, HubError
         return refuse(format!("{name} is not a valid blob name"));
     }
     Ok(blob)
-}
-
-/// An empty string means absent.
-fn read_text(body: &Value, name: &str) -> Result<Option<String>, HubError> {
-    match json::get(body, name) {
-        Value::Null => Ok(None),
-        Value::String(text) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
-        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            refuse(format!("{name} must be a string"))
-        }
-    }
-}
-
-fn read_flag(body: &Value, name: &str) -> Result<bool, HubError> {
-    match json::get(body, name) {
-        Value::Null => Ok(false),
-        Value::Bool(flag) => Ok(*flag),
-        Value::String(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => {
-            refuse(format!("{name} must be true or false"))
-        }
-    }
 }

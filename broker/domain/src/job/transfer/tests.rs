@@ -56,7 +56,7 @@ fn invalid_requests_are_refused() {
     for (body, why) in [
         (String::new(), "must be valid JSON"),
         ("{}".into(), "type is required"),
-        ("[]".into(), "type is required"),
+        ("[]".into(), "must be a JSON object"),
         (r#"{"type":"scheduleUpdateTwin"}"#.into(), "must be export or import"),
         (r#"{"type":"export"}"#.into(), "outputBlobContainerUri is required"),
         (r#"{"type":"export","outputBlobContainerUri":""}"#.into(), "is required"),

@@ -1,20 +1,11 @@
 //! Parses items of imports and bulk requests.
-//!
-//! As in Azure IoT Hub, unknown members are ignored, null means absent, and names are case-insensitive.
-
-use serde_json::Value;
 
 use super::{ImportMode, ItemFault, RegistryOperation, TwinImport};
-use crate::auth::SymmetricKeys;
-use crate::device::Thumbprints;
 use crate::error::{HubError, refuse, truncate};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
-use crate::json;
+use crate::json::ValueFields;
 use crate::limits::IMPORT_LINE_BYTES_MAX;
-use crate::registry::request::read_members;
-use crate::registry::{
-    AUTHENTICATION_OPTIONS, AuthenticationRequest, IfMatch, ModuleRequest, PutMode,
-};
+use crate::registry::{AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode};
 use crate::twin::parse::{read, take_reported};
 use crate::twin::{Object, SectionChange, TwinUpdate};
 
@@ -33,16 +24,21 @@ impl ImportItem {
     /// Parses and checks an item, a JSON object of at most [`IMPORT_LINE_BYTES_MAX`]. An error contains the ids of the
     /// item if possible.
     pub fn parse(json: &[u8]) -> Result<Self, ItemFault> {
-        let mut object = read(json, IMPORT_LINE_BYTES_MAX)
-            .map_err(|error| ItemFault::of_invalid_json(&error))?;
+        let object = read(json, IMPORT_LINE_BYTES_MAX);
+        Self::from_object(object.map_err(|error| ItemFault::of_invalid_json(&error))?)
+    }
+
+    pub(crate) fn from_object(mut object: Object) -> Result<Self, ItemFault> {
+        let fields = item_fields(&object);
         let mut fault = ItemFault {
-            device: text(&object, "id").ok().flatten().unwrap_or_default(),
-            module: text(&object, "moduleId").ok().flatten(),
+            device: fields.text("id").ok().flatten().unwrap_or_default(),
+            module: fields.text("moduleId").ok().flatten(),
             mode: None,
             error: HubError::Malformed(String::new()),
         };
-        json::check_spelling(&object, &OPTIONS)
-            .and_then(|()| read_mode(&object))
+        fields
+            .check_spelling(&OPTIONS)
+            .and_then(|()| read_mode(&fields))
             .and_then(|mode| {
                 fault.mode = Some(mode);
                 Ok(Self { mode, operation: read_operation(&mut object, mode)? })
@@ -51,19 +47,24 @@ impl ImportItem {
     }
 }
 
-fn read_mode(object: &Object) -> Result<ImportMode, HubError> {
-    match text(object, "importMode")? {
+fn item_fields(object: &Object) -> ValueFields<'_> {
+    ValueFields::new(object).in_item()
+}
+
+fn read_mode(fields: &ValueFields<'_>) -> Result<ImportMode, HubError> {
+    match fields.text("importMode")? {
         None => Ok(ImportMode::default()),
         Some(word) => ImportMode::parse(&word).ok_or_else(|| {
-            HubError::Malformed(format!("importMode {:?} is not valid", excerpt(&word)))
+            HubError::Malformed(format!("importMode {:?} is not valid", truncate(&word, 64)))
         }),
     }
 }
 
 fn read_operation(object: &mut Object, mode: ImportMode) -> Result<RegistryOperation, HubError> {
-    let identity = read_identity(object)?;
-    let etag = read_etag(object, "eTag")?;
-    let twin_etag = read_etag(object, "twinETag")?;
+    let fields = item_fields(object);
+    let identity = read_identity(&fields)?;
+    let etag = fields.nonempty_text("eTag")?.as_deref().map(IfMatch::parse);
+    let twin_etag = fields.nonempty_text("twinETag")?.as_deref().map(IfMatch::parse);
     let any_twin = IfMatch::Any;
     // As in Azure IoT Hub, an `IfMatch` operation without ETag has no condition.
     match mode {
@@ -90,15 +91,9 @@ fn read_operation(object: &mut Object, mode: ImportMode) -> Result<RegistryOpera
     }
 }
 
-fn read_etag(object: &Object, name: &str) -> Result<Option<IfMatch>, HubError> {
-    let etag = text(object, name)?.filter(|etag| !etag.is_empty());
-    Ok(etag.map(|etag| IfMatch::parse(&etag)))
-}
-
-fn read_identity(object: &Object) -> Result<IdentityId, HubError> {
-    let device = text(object, "id")?.ok_or_else(|| HubError::Malformed("id is required".into()))?;
-    let device = DeviceId::new(&device)?;
-    Ok(match text(object, "moduleId")?.filter(|module| !module.is_empty()) {
+pub(in crate::registry) fn read_identity(fields: &ValueFields<'_>) -> Result<IdentityId, HubError> {
+    let device = DeviceId::new(&fields.required_text("id")?)?;
+    Ok(match fields.nonempty_text("moduleId")? {
         Some(module) => IdentityId::module(device, ModuleId::new(&module)?),
         None => device.into(),
     })
@@ -110,65 +105,18 @@ fn put(
     mode: PutMode,
     twin_precondition: IfMatch,
 ) -> Result<RegistryOperation, HubError> {
-    json::check_spelling(object, &AUTHENTICATION_OPTIONS)?;
-    let authentication = read_authentication(member(object, "authentication"))?;
     let twin = read_twin(object, SectionChange::Replace, twin_precondition)?;
+    let fields = item_fields(object);
     let Some(module) = identity.module else {
-        let request = read_members(object, identity.device, authentication)?;
+        let request = DeviceRequest::read(identity.device, &fields)?;
         request.validate()?;
         return Ok(RegistryOperation::PutDevice { mode, request, twin });
     };
-    let managed_by = text(object, "managedBy")?;
+    let authentication = AuthenticationRequest::read(&fields)?;
+    let managed_by = fields.text("managedBy")?;
     let request = ModuleRequest { device: identity.device, id: module, authentication, managed_by };
     request.validate()?;
     Ok(RegistryOperation::PutModule { mode, request, twin })
-}
-
-/// The format is that of the REST API. In older files, `x509Thumbprint` is called `thumbprint`.
-fn read_authentication(value: Option<&Value>) -> Result<AuthenticationRequest, HubError> {
-    let Some(value) = value else {
-        return Ok(AuthenticationRequest::default());
-    };
-    let Value::Object(object) = value else {
-        return Err(HubError::Malformed("authentication must be an object".into()));
-    };
-    let keys = SymmetricKeys {
-        primary: nested_text(object, "symmetricKey", "primaryKey")?.unwrap_or_default(),
-        secondary: nested_text(object, "symmetricKey", "secondaryKey")?.unwrap_or_default(),
-    };
-    let thumbprints = Thumbprints {
-        primary: read_thumbprint(object, "primaryThumbprint")?,
-        secondary: read_thumbprint(object, "secondaryThumbprint")?,
-    };
-    let Some(kind) = text(object, "type")? else {
-        return Ok(if thumbprints == Thumbprints::default() {
-            AuthenticationRequest::Sas(keys)
-        } else {
-            AuthenticationRequest::SelfSigned(thumbprints)
-        });
-    };
-    match kind.to_ascii_lowercase().as_str() {
-        "sas" => Ok(AuthenticationRequest::Sas(keys)),
-        "selfsigned" => Ok(AuthenticationRequest::SelfSigned(thumbprints)),
-        "certificateauthority" => Ok(AuthenticationRequest::CertificateAuthority),
-        "none" => Ok(AuthenticationRequest::None),
-        _ => Err(HubError::Malformed(format!(
-            "authentication.type {:?} is not valid",
-            excerpt(&kind)
-        ))),
-    }
-}
-
-fn read_thumbprint(authentication: &Object, name: &str) -> Result<Option<String>, HubError> {
-    let thumbprint = match nested_text(authentication, "x509Thumbprint", name)? {
-        None => nested_text(authentication, "thumbprint", name)?,
-        thumbprint => thumbprint,
-    };
-    Ok(thumbprint.filter(|text| !text.is_empty()))
-}
-
-fn nested_text(object: &Object, outer: &str, name: &str) -> Result<Option<String>, HubError> {
-    inner(object, outer)?.map_or(Ok(None), |inner| text(inner, name))
 }
 
 fn read_twin(
@@ -202,32 +150,4 @@ fn delete(identity: IdentityId, precondition: IfMatch) -> RegistryOperation {
         Some(module) => RegistryOperation::DeleteModule { device, module, precondition },
         None => RegistryOperation::DeleteDevice { id: device, precondition },
     }
-}
-
-pub(in crate::registry) fn member<'a>(object: &'a Object, name: &str) -> Option<&'a Value> {
-    json::member(object.iter(), name).filter(|value| !value.is_null())
-}
-
-pub(in crate::registry) fn inner<'a>(
-    object: &'a Object,
-    name: &str,
-) -> Result<Option<&'a Object>, HubError> {
-    match member(object, name) {
-        None => Ok(None),
-        Some(Value::Object(inner)) => Ok(Some(inner)),
-        Some(_) => Err(HubError::Malformed(format!("{name} must be an object"))),
-    }
-}
-
-pub(in crate::registry) fn text(object: &Object, name: &str) -> Result<Option<String>, HubError> {
-    match member(object, name) {
-        None => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text.clone())),
-        Some(_) => Err(HubError::Malformed(format!("{name} must be a string"))),
-    }
-}
-
-/// Truncates a value for an error message.
-pub(in crate::registry) fn excerpt(word: &str) -> String {
-    truncate(word, 64)
 }

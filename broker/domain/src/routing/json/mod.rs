@@ -17,7 +17,6 @@
 //! Names are case-insensitive, unknown members are refused, and null means absent. `endpoints` may also be one array.
 //! Then each endpoint has the name of its list, without the s, as `type`.
 
-pub(super) mod fields;
 pub(super) mod read;
 pub(super) mod write;
 

@@ -1,14 +1,11 @@
 //! Parses routing documents.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
 use super::MASKED;
-use super::fields::Fields;
-use crate::error::{HubError, check_size, invalid};
+use crate::error::{HubError, check_size};
 use crate::event::MessageSource;
-use crate::json::memory;
+use crate::json::{self, Fields, ValueFields, memory};
 use crate::limits::ROUTING_JSON_BYTES_MAX;
 use crate::routing::{
     BlobNameFormat, ContainerLocation, Encoding, Endpoint, EndpointKind, Enrichment, Fallback,
@@ -43,7 +40,7 @@ pub(in crate::routing) const ENDPOINT_KINDS: [(&str, &str, ReadKind); 3] = [
     ("webhooks", "webhook", read_webhook),
 ];
 
-pub(in crate::routing) type ReadKind = fn(&Fields<'_>) -> Result<EndpointKind, HubError>;
+pub(in crate::routing) type ReadKind = fn(&ValueFields<'_>) -> Result<EndpointKind, HubError>;
 
 impl Routing {
     /// Parses a document. [`RoutingTable::compile`](crate::routing::RoutingTable::compile) checks its content.
@@ -54,7 +51,7 @@ impl Routing {
     /// Converts a document from JSON. As in Azure IoT Hub, a missing `fallbackRoute` is disabled, but only if there are
     /// other routes. Otherwise the hub would not store any messages.
     pub fn from_json(document: &Value) -> Result<Self, HubError> {
-        let fields = Fields::of("the routing document", document)?;
+        let fields = ValueFields::of("the routing document", document)?;
         fields.allow_only(&["routes", "fallbackRoute", "endpoints", "enrichments"])?;
         let routes: Vec<Route> =
             fields.list("routes")?.iter().map(read_route).collect::<Result<_, _>>()?;
@@ -115,26 +112,23 @@ impl Routing {
 pub(in crate::routing) fn parse_body(body: &[u8]) -> Result<Value, HubError> {
     check_size(body.len(), ROUTING_JSON_BYTES_MAX)?;
     memory::check_text(body, ROUTING_JSON_BYTES_MAX)?;
-    serde_json::from_slice(body)
-        .map_err(|error| invalid(format!("the body must be valid JSON: {error}")))
+    json::parse(body, "JSON")
 }
 
 pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
-    let fields = Fields::of("a route", value)?;
+    let fields = ValueFields::of("a route", value)?;
     let name = fields.required_text("name")?;
-    let fields = fields.with_context(format!("route {name:?}"));
+    let fields = fields.named(format!("route {name:?}"));
     fields.allow_only(&["name", "source", "condition", "endpointNames", "isEnabled"])?;
-    let Some(source) = MessageSource::of_route(fields.required_text("source")?) else {
+    let Some(source) = MessageSource::of_route(&fields.required_text("source")?) else {
         let known = MessageSource::ALL.map(MessageSource::route_name).join(", ");
-        return fields.invalid("source", &format!("must be one of: {known}"));
+        return fields.refuse("source", &format!("must be one of: {known}"));
     };
-    let Some(enabled) = fields.flag("isEnabled")? else {
-        return fields.invalid("isEnabled", "is required");
-    };
+    let enabled = fields.require("isEnabled", Fields::flag)?;
     Ok(Route {
-        name: name.to_owned(),
+        name,
         source,
-        condition: fields.text("condition")?.unwrap_or_default().to_owned(),
+        condition: fields.text("condition")?.unwrap_or_default(),
         endpoints: fields.texts("endpointNames")?,
         enabled,
     })
@@ -142,21 +136,19 @@ pub(in crate::routing) fn read_route(value: &Value) -> Result<Route, HubError> {
 
 /// Parses the fallback route, and returns whether it is enabled.
 pub(in crate::routing) fn read_fallback(value: &Value) -> Result<bool, HubError> {
-    let fields = Fields::of("fallbackRoute", value)?;
+    let fields = ValueFields::of("fallbackRoute", value)?;
     fields.allow_only(&["name", "source", "condition", "endpointNames", "isEnabled"])?;
-    if fields.text("source")?.is_some_and(|source| !is_word(source, "DeviceMessages")) {
-        return fields.invalid("source", "must be DeviceMessages");
+    if fields.text("source")?.is_some_and(|source| !is_word(&source, "DeviceMessages")) {
+        return fields.refuse("source", "must be DeviceMessages");
     }
-    if fields.text("condition")?.is_some_and(|c| !c.trim().is_empty() && !is_word(c, "true")) {
-        return fields.invalid("condition", "must be true");
+    if fields.text("condition")?.is_some_and(|text| !is_word(&text, "") && !is_word(&text, "true"))
+    {
+        return fields.refuse("condition", "must be true");
     }
     if fields.texts("endpointNames")?.iter().any(|name| !is_word(name, "events")) {
-        return fields.invalid("endpointNames", "must be events");
+        return fields.refuse("endpointNames", "must be events");
     }
-    match fields.flag("isEnabled")? {
-        Some(enabled) => Ok(enabled),
-        None => fields.invalid("isEnabled", "is required"),
-    }
+    fields.require("isEnabled", Fields::flag)
 }
 
 fn is_word(text: &str, word: &str) -> bool {
@@ -164,34 +156,34 @@ fn is_word(text: &str, word: &str) -> bool {
 }
 
 pub(in crate::routing) fn read_enrichment(value: &Value) -> Result<Enrichment, HubError> {
-    let fields = Fields::of("an enrichment", value)?;
+    let fields = ValueFields::of("an enrichment", value)?;
     let key = fields.required_text("key")?;
-    let fields = fields.with_context(format!("enrichment {key:?}"));
+    let fields = fields.named(format!("enrichment {key:?}"));
     fields.allow_only(&["key", "value", "endpointNames"])?;
     Ok(Enrichment {
-        key: key.to_owned(),
-        value: fields.required_text("value")?.to_owned(),
+        key,
+        value: fields.required_text("value")?,
         endpoints: fields.texts("endpointNames")?,
     })
 }
 
-fn read_endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
+fn read_endpoints(fields: &ValueFields<'_>) -> Result<Vec<Endpoint>, HubError> {
     match fields.value("endpoints") {
         None => Ok(Vec::new()),
         Some(Value::Array(list)) => list.iter().map(read_typed_endpoint).collect(),
         Some(lists) => {
-            let lists = Fields::of("endpoints", lists)?;
+            let lists = ValueFields::of("endpoints", lists)?;
             let supported = ENDPOINT_KINDS.map(|(name, _, _)| name);
             lists.allow_only(&[&supported[..], &UNSUPPORTED_LISTS[..]].concat())?;
             for name in UNSUPPORTED_LISTS {
                 if !lists.list(name)?.is_empty() {
-                    return lists.invalid(name, "are not supported");
+                    return lists.refuse(name, "are not supported");
                 }
             }
             let mut endpoints = Vec::new();
             for (name, _, kind) in ENDPOINT_KINDS {
                 for value in lists.list(name)? {
-                    endpoints.push(read_endpoint(&Fields::of("an endpoint", value)?, kind)?);
+                    endpoints.push(read_endpoint(ValueFields::of("an endpoint", value)?, kind)?);
                 }
             }
             Ok(endpoints)
@@ -201,41 +193,41 @@ fn read_endpoints(fields: &Fields<'_>) -> Result<Vec<Endpoint>, HubError> {
 
 /// Parses an endpoint with a member `type`.
 pub(in crate::routing) fn read_typed_endpoint(value: &Value) -> Result<Endpoint, HubError> {
-    let fields = Fields::of("an endpoint", value)?;
+    let fields = ValueFields::of("an endpoint", value)?;
     let wanted = fields.required_text("type")?;
-    match ENDPOINT_KINDS.into_iter().find(|(_, kind, _)| kind.eq_ignore_ascii_case(wanted)) {
-        Some((_, _, kind)) => read_endpoint(&fields, kind),
-        None => fields.invalid("type", "must be one of: eventHub, storageContainer, webhook"),
+    match ENDPOINT_KINDS.into_iter().find(|(_, kind, _)| kind.eq_ignore_ascii_case(&wanted)) {
+        Some((_, _, kind)) => read_endpoint(fields, kind),
+        None => fields.refuse("type", "must be one of: eventHub, storageContainer, webhook"),
     }
 }
 
-fn read_endpoint(fields: &Fields<'_>, kind: ReadKind) -> Result<Endpoint, HubError> {
-    let name = fields.required_text("name")?.to_owned();
-    let named = fields.with_context(format!("endpoint {name:?}"));
+fn read_endpoint(fields: ValueFields<'_>, kind: ReadKind) -> Result<Endpoint, HubError> {
+    let name = fields.required_text("name")?;
+    let named = fields.named(format!("endpoint {name:?}"));
     Ok(Endpoint { kind: kind(&named)?, name })
 }
 
 /// Refuses all members of an endpoint except the common ones and `own`.
-fn allow_only(fields: &Fields<'_>, own: &[&str]) -> Result<(), HubError> {
+fn allow_only(fields: &ValueFields<'_>, own: &[&str]) -> Result<(), HubError> {
     fields.allow_only(&[own, ENDPOINT_MEMBERS].concat())?;
-    if fields.text("authenticationType")?.is_some_and(|kind| !is_word(kind, "keyBased")) {
-        return fields.invalid("authenticationType", "must be keyBased");
+    if fields.text("authenticationType")?.is_some_and(|kind| !is_word(&kind, "keyBased")) {
+        return fields.refuse("authenticationType", "must be keyBased");
     }
     Ok(())
 }
 
-fn read_event_log(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+fn read_event_log(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
     for name in ["connectionString", "endpointUri", "entityPath"] {
-        if fields.value(name).is_some() {
+        if fields.has(name) {
             return fields
-                .invalid(name, "is not supported, because event logs are stored in this hub");
+                .refuse(name, "is not supported, because event logs are stored in this hub");
         }
     }
     allow_only(fields, &["authenticationType"])?;
     Ok(EndpointKind::EventLog)
 }
 
-fn read_webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+fn read_webhook(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
     allow_only(
         fields,
         &[
@@ -249,32 +241,24 @@ fn read_webhook(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
             "deadLetterEndpointName",
         ],
     )?;
-    let pause_seconds = fields.number("retryDelayInSeconds", PAUSE_SECONDS)?;
+    let pause_seconds = fields.number("retryDelayInSeconds")?.unwrap_or(PAUSE_SECONDS);
     let longest = PAUSE_SECONDS_MAX.max(pause_seconds);
     Ok(EndpointKind::Webhook(Webhook {
-        url: fields.required_text("url")?.to_owned(),
-        secret: fields.required_text("secret")?.to_owned(),
-        headers: read_headers(fields)?,
-        timeout_seconds: fields.number("timeoutInSeconds", TIMEOUT_SECONDS)?,
-        attempts: fields.number("maxDeliveryCount", ATTEMPTS)?,
+        url: fields.required_text("url")?,
+        secret: fields.required_text("secret")?,
+        headers: fields.text_map("headers")?,
+        timeout_seconds: fields.number("timeoutInSeconds")?.unwrap_or(TIMEOUT_SECONDS),
+        attempts: fields.number("maxDeliveryCount")?.unwrap_or(ATTEMPTS),
         pause_seconds,
-        pause_seconds_max: fields.number("maxRetryDelayInSeconds", longest)?,
-        dead_letters: fields.text("deadLetterEndpointName")?.map(str::to_owned),
+        pause_seconds_max: fields.number("maxRetryDelayInSeconds")?.unwrap_or(longest),
+        dead_letters: fields.text("deadLetterEndpointName")?,
     }))
 }
 
-fn read_headers(fields: &Fields<'_>) -> Result<BTreeMap<String, String>, HubError> {
-    let headers = fields.members("headers")?.into_iter().flatten();
-    match headers.map(|(name, value)| Some((name.clone(), value.as_str()?.to_owned()))).collect() {
-        Some(headers) => Ok(headers),
-        None => fields.invalid("headers", "must contain only strings"),
-    }
-}
-
-fn read_storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
+fn read_storage(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
     for name in ["connectionString", "endpointUri"] {
-        if fields.value(name).is_some() {
-            return fields.invalid(name, "is not supported; use containerUri with a SAS");
+        if fields.has(name) {
+            return fields.refuse(name, "is not supported; use containerUri with a SAS");
         }
     }
     allow_only(
@@ -290,29 +274,29 @@ fn read_storage(fields: &Fields<'_>) -> Result<EndpointKind, HubError> {
         ],
     )?;
     let container = match (fields.text("containerName")?, fields.text("containerUri")?) {
-        (Some(name), None) => ContainerLocation::Own(name.to_owned()),
-        (None, Some(uri)) => ContainerLocation::Uri(uri.to_owned()),
-        (None, None) => return fields.invalid("containerName", "is required"),
+        (Some(name), None) => ContainerLocation::Own(name),
+        (None, Some(uri)) => ContainerLocation::Uri(uri),
+        (None, None) => return fields.refuse("containerName", "is required"),
         (Some(_), Some(_)) => {
-            return fields.invalid("containerUri", "cannot be combined with containerName");
+            return fields.refuse("containerUri", "cannot be combined with containerName");
         }
     };
     let encoding = match fields.text("encoding")? {
         None => Encoding::default(),
-        Some(text) => match Encoding::parse(text) {
+        Some(text) => match Encoding::parse(&text) {
             Some(encoding) => encoding,
-            None => return fields.invalid("encoding", "must be Avro or JSON"),
+            None => return fields.refuse("encoding", "must be Avro or JSON"),
         },
     };
     let name_format = match fields.text("fileNameFormat")? {
         None => BlobNameFormat::default(),
-        Some(format) => BlobNameFormat::new(format)?,
+        Some(format) => BlobNameFormat::new(&format)?,
     };
     Ok(EndpointKind::Storage(Storage {
         container,
         name_format,
-        batch_seconds: fields.number("batchFrequencyInSeconds", BATCH_SECONDS)?,
-        batch_bytes: fields.number("maxChunkSizeInBytes", BATCH_BYTES)?,
+        batch_seconds: fields.number("batchFrequencyInSeconds")?.unwrap_or(BATCH_SECONDS),
+        batch_bytes: fields.number("maxChunkSizeInBytes")?.unwrap_or(BATCH_BYTES),
         encoding,
     }))
 }

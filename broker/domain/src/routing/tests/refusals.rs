@@ -231,7 +231,10 @@ fn endpoints() {
         (json!({"secret": null}), ": secret is required"),
         (json!({"secret": "short"}), ": length of secret is 5, but must be from 16 to 256"),
         (json!({"timeoutInSeconds": 0}), ": timeoutInSeconds is 0, but must be from 1 to 120"),
-        (json!({"timeoutInSeconds": "5"}), ": timeoutInSeconds must be an integer"),
+        (
+            json!({"timeoutInSeconds": "5"}),
+            ": timeoutInSeconds must be an integer that is not negative",
+        ),
         (json!({"maxDeliveryCount": 101}), ": maxDeliveryCount is 101, but must be from 1 to 100"),
         (
             json!({"retryDelayInSeconds": 3601}),

@@ -16,6 +16,8 @@ use ironhub_console::{HOME, find_cookie};
 use ironhub_domain::auth::Policy;
 use ironhub_domain::console::{ConsoleSession, OidcSettings, Person};
 use ironhub_domain::time::UnixMs;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, MutexGuard};
@@ -50,8 +52,25 @@ const ADDRESS_BYTES_MAX: usize = 1024;
 /// OpenID Connect Core 1.0 section 2.
 const SUBJECT_BYTES_MAX: usize = 255;
 
+/// The description of a provider (OpenID Connect Discovery 1.0 section 3).
+#[derive(Clone, Deserialize)]
+struct Description {
+    issuer: String,
+    authorization_endpoint: String,
+    token_endpoint: String,
+    jwks_uri: String,
+    userinfo_endpoint: Option<String>,
+}
+
+/// The response of the token endpoint (OpenID Connect Core 1.0 section 3.1.3.3).
+#[derive(Deserialize)]
+struct Tokens {
+    id_token: String,
+    access_token: Option<String>,
+}
+
 /// The issuer, and the result and time of the last request for its description.
-type Discovery = (String, Result<Value, String>, Instant);
+type Discovery = (String, Result<Description, String>, Instant);
 
 /// This node's access to the provider that the settings name.
 pub struct Provider {
@@ -74,8 +93,7 @@ pub(super) async fn begin(head: &Parts, context: &HttpContext) -> Reply {
     let start = async {
         let settings = context.settings.load_full();
         let oidc = &settings.oidc;
-        let endpoints = context.provider.discover(oidc).await?;
-        let endpoint = text(&endpoints, "authorization_endpoint")?;
+        let endpoint = context.provider.discover(oidc).await?.authorization_endpoint;
         ensure!(endpoint.starts_with("https://"), "the authorization endpoint must use HTTPS");
         let [state, nonce, verifier] = [(); 3].map(|()| BASE64.encode(rand::random::<[u8; 32]>()));
         let query = write_form(&[
@@ -155,7 +173,7 @@ fn is_page(address: &str) -> bool {
 
 /// People can often choose an address that nobody has verified, so it would prove nothing in the audit log.
 fn read_person(claims: &Value) -> anyhow::Result<Person> {
-    let subject = text(claims, "sub")?;
+    let subject = claims["sub"].as_str().context("the provider has sent no sub")?;
     ensure!(subject.len() <= SUBJECT_BYTES_MAX, "the provider has sent a sub that is too long");
     let is_verified = claims["email_verified"] == true || claims["email_verified"] == "true";
     let email = claims["email"].as_str().filter(|_| is_verified);
@@ -207,7 +225,7 @@ impl Provider {
     }
 
     /// Returns the description of the provider (OpenID Connect Discovery 1.0 section 4).
-    async fn discover(&self, oidc: &OidcSettings) -> anyhow::Result<Value> {
+    async fn discover(&self, oidc: &OidcSettings) -> anyhow::Result<Description> {
         ensure!(oidc.is_complete(), "console.oidc.issuer and console.oidc.client_id must be set");
         let mut last = self.discovery.lock().await;
         last.take_if(|(issuer, _, time)| *issuer != oidc.issuer || time.elapsed() > DISCOVERY_TIME);
@@ -222,8 +240,8 @@ impl Provider {
             }
         };
         let description = result.clone().map_err(anyhow::Error::msg)?;
-        let issuer = text(&description, "issuer")?;
-        ensure!(issuer == oidc.issuer, "console.oidc.issuer must be exactly {issuer}");
+        let issuer = &description.issuer;
+        ensure!(*issuer == oidc.issuer, "console.oidc.issuer must be exactly {issuer}");
         Ok(description)
     }
 
@@ -249,17 +267,16 @@ impl Provider {
             format!("Basic {}", BASE64_STANDARD.encode(pair))
         });
         form.extend(basic.is_none().then_some(("client_id", oidc.client_id.as_str())));
-        let tokens = self.request(text(&endpoints, "token_endpoint")?, basic, Some(&form)).await?;
-        let keys = self.request(text(&endpoints, "jwks_uri")?, None, None).await?;
-        let mut claims =
-            id_token::verify(text(&tokens, "id_token")?, &keys, oidc, nonce, clock::now())?;
+        let tokens: Tokens = self.request(&endpoints.token_endpoint, basic, Some(&form)).await?;
+        let keys = self.request(&endpoints.jwks_uri, None, None).await?;
+        let mut claims = id_token::verify(&tokens.id_token, &keys, oidc, nonce, clock::now())?;
 
         // Some providers put only the id of the person into the token (OpenID Connect Core 1.0 section 5.4).
         if id_token::find_groups(&claims, &oidc.groups_claim).is_none()
-            && let Ok(url) = text(&endpoints, "userinfo_endpoint")
+            && let Some(url) = &endpoints.userinfo_endpoint
         {
-            let bearer = format!("Bearer {}", text(&tokens, "access_token")?);
-            let more = self.request(url, Some(bearer), None).await?;
+            let token = tokens.access_token.context("the provider has sent no access_token")?;
+            let more: Value = self.request(url, Some(format!("Bearer {token}")), None).await?;
             ensure!(more["sub"] == claims["sub"], "the user info is about another person");
             // The token vouches only for its own address.
             if more.get("email").is_some_and(|email| *email != claims["email"]) {
@@ -273,12 +290,12 @@ impl Provider {
     }
 
     /// Gets JSON from the provider, or posts a form to it.
-    async fn request(
+    async fn request<T: DeserializeOwned>(
         &self,
         url: &str,
         authorization: Option<String>,
         form: Option<&[(&str, &str)]>,
-    ) -> anyhow::Result<Value> {
+    ) -> anyhow::Result<T> {
         let exchange = async {
             let uri: Uri = url.parse()?;
             ensure!(uri.scheme_str() == Some("https"), "it must use HTTPS");
@@ -302,14 +319,10 @@ impl Provider {
                 "status {} {error}",
                 head.status.as_u16()
             );
-            Ok(json)
+            Ok(serde_json::from_value(json)?)
         };
         exchange.await.with_context(|| format!("the request to {url} has failed"))
     }
-}
-
-fn text<'j>(json: &'j Value, name: &str) -> anyhow::Result<&'j str> {
-    json[name].as_str().with_context(|| format!("the provider has sent no {name}"))
 }
 
 fn write_form(fields: &[(&str, &str)]) -> String {

@@ -4,11 +4,11 @@ use http::request::Parts;
 use hyper::header::HOST;
 use hyper::http::uri::Authority;
 use ironhub_api::requests::device::{CloseUpload, GetUpload, OpenUpload};
+use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
+use ironhub_domain::json::{Fields, TextFields};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::upload::{self, UploadResult, UploadTicket};
-use ironhub_domain::{HubError, json};
-use serde::Deserialize;
 use serde_json::json;
 
 use crate::blob::{BlobError, BlobName, Storage};
@@ -17,7 +17,6 @@ use crate::frontends::http::HttpContext;
 use crate::frontends::http::access::Identified;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{Access, Call, DONE, Json, OBJECT, Operation};
 use crate::frontends::http::service::request::{json_reply, no_content};
 
@@ -46,26 +45,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .body(Json("Object")),
 ];
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Announcement {
-    blob_name: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Completion {
-    correlation_id: Option<String>,
-    is_success: bool,
-}
-
 /// `POST /devices/{d}/files`.
 async fn announce(mut call: Call<'_>) -> Result<Reply, HttpError> {
     let text = body::read(call.body.as_mut(), JSON_BODY_BYTES_MAX).await?;
-    let Object(Announcement { blob_name }) = json::read(&text, |text| serde_json::from_slice(text))
-        .map_err(|error| {
-            HttpError::Json(format!("the body must be a JSON object with blobName: {error}"))
-        })?;
+    let blob_name = TextFields::parse(&text)?.required_text("blobName")?;
     start(&blob_name, call).await
 }
 
@@ -102,12 +85,10 @@ async fn finish(call: Call<'_>) -> Result<Reply, HttpError> {
     let Call { matched, sender, body, context, .. } = call;
     let device = sender.identity()?.identity.device;
     let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
-    let Object(Completion { correlation_id, is_success }) =
-        json::read(&text, |text| serde_json::from_slice(text)).map_err(|error| {
-            HttpError::Json(format!("the body is not a valid upload completion: {error}"))
-        })?;
+    let (correlation_id, is_success) = TextFields::read_body(&text, |body| {
+        Ok((body.nonempty_text("correlationId")?, body.require("isSuccess", Fields::flag)?))
+    })?;
     let correlation_id = correlation_id
-        .filter(|id| !id.is_empty())
         .or_else(|| matched.ids.get(1).cloned())
         .ok_or_else(|| HubError::UploadNotFound(String::new()))?;
     let hub = &context.router;

@@ -6,19 +6,19 @@ use base64::engine::general_purpose::GeneralPurposeConfig;
 use hyper::HeaderMap;
 use hyper::header::CONTENT_TYPE;
 use ironhub_api::requests::device::SendD2c;
+use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::fault_injection::FaultRequest;
+use ironhub_domain::json::{self, TextFields};
 use ironhub_domain::limits::{BATCH_MESSAGES_MAX, D2C_MESSAGE_BYTES_MAX};
-use ironhub_domain::{HubError, json};
-use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::properties;
 use crate::frontends::http::access::Identified;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{Access, Any, Call, DONE, Operation};
 use crate::frontends::http::service::request::no_content;
 use crate::net::header_case::RequestHead;
@@ -96,18 +96,9 @@ pub(super) fn single(
     Ok(message)
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Item {
-    body: String,
-    base64_encoded: Option<bool>,
-    properties: Option<Map<String, Value>>,
-}
-
 /// Parses a batch. A single invalid message refuses all of them. Their total size is limited to 256 KiB.
 pub(super) fn batch(text: &[u8]) -> Result<Vec<D2cMessage>, HttpError> {
-    let items: Vec<Object<Item>> = json::read(text, |text| serde_json::from_slice(text))
-        .map_err(|error| HttpError::Json(format!("body is not a valid message batch: {error}")))?;
+    let items: Vec<Box<RawValue>> = json::parse(text, "an array of messages")?;
     if items.is_empty() {
         return Err(HubError::InvalidArgument("the batch has no messages".into()).into());
     }
@@ -117,7 +108,7 @@ pub(super) fn batch(text: &[u8]) -> Result<Vec<D2cMessage>, HttpError> {
     }
     let mut size = 0;
     let mut messages = Vec::with_capacity(items.len());
-    for (at, Object(item)) in items.into_iter().enumerate() {
+    for (at, item) in items.iter().enumerate() {
         let message = message(at, item)?;
         size += message.counted_size();
         if size > D2C_MESSAGE_BYTES_MAX {
@@ -128,9 +119,13 @@ pub(super) fn batch(text: &[u8]) -> Result<Vec<D2cMessage>, HttpError> {
     Ok(messages)
 }
 
-fn message(at: usize, item: Item) -> Result<D2cMessage, HubError> {
+fn message(at: usize, item: &RawValue) -> Result<D2cMessage, HubError> {
+    let item = TextFields::parse(item.get().as_bytes())
+        .map_err(|_| HubError::InvalidArgument(format!("message {at} must be an object")))?
+        .named(format!("message {at}"));
+    let properties = item.read::<Map<String, Value>>("properties", "must be an object")?;
     let mut message = D2cMessage::default();
-    for (name, value) in item.properties.unwrap_or_default() {
+    for (name, value) in properties.unwrap_or_default() {
         let text = match value {
             Value::String(text) => text,
             Value::Null => continue,
@@ -141,8 +136,8 @@ fn message(at: usize, item: Item) -> Result<D2cMessage, HubError> {
         };
         properties::assign(&mut message, &name, &text);
     }
-    let body = item.body;
-    message.body = if item.base64_encoded.unwrap_or(true) {
+    let body = item.required_text("body")?;
+    message.body = if item.flag("base64Encoded")?.unwrap_or(true) {
         let decoded = BASE64.decode(&body).map_err(|error| {
             HubError::InvalidArgument(format!("body of message {at} is not valid base64: {error}"))
         })?;

@@ -8,16 +8,16 @@ mod modules;
 mod scope;
 
 use ironhub_api::requests::edge::GetGateway;
+use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::{HubError, json};
-use serde::de::DeserializeOwned;
+use ironhub_domain::json::TextFields;
 
+use self::modules::ModuleBody;
 use super::HttpContext;
 use super::access::{Identified, Sender};
 use super::body::{self, JSON_BODY_BYTES_MAX};
 use super::errors::HttpError;
-use super::object::Object;
 use super::operation::{Access, Content, DONE, Json, List, OBJECT, Operation, RequestBody};
 
 /// The operations of `$edgeHub`. The ids in the paths are those of this module.
@@ -31,7 +31,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             Box::pin(async move {
                 scope::page(
                     &gateway(call.sender, call.context).await?,
-                    &read(call.body).await?,
+                    &read(call.body, scope::PageBody::read).await?,
                     call.context,
                 )
                 .await
@@ -49,7 +49,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             Box::pin(async move {
                 scope::entry(
                     &gateway(call.sender, call.context).await?,
-                    read(call.body).await?,
+                    read(call.body, scope::EntryBody::read).await?,
                     call.context,
                 )
                 .await
@@ -101,7 +101,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
                 modules::put(
                     &gateway(call.sender, call.context).await?,
                     call.head,
-                    read(call.body).await?,
+                    read(call.body, modules::PutBody::read).await?,
                     call.context,
                 )
                 .await
@@ -121,7 +121,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             Box::pin(async move {
                 modules::get(
                     &gateway(call.sender, call.context).await?,
-                    &read(call.body).await?,
+                    &read(call.body, |body| ModuleBody::read(body, "targetModuleId")).await?,
                     call.context,
                 )
                 .await
@@ -139,7 +139,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             Box::pin(async move {
                 modules::list(
                     &gateway(call.sender, call.context).await?,
-                    &read(call.body).await?,
+                    &read::<String>(call.body, |body| body.required_text("authChain")).await?,
                     call.context,
                 )
                 .await
@@ -158,7 +158,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
                 modules::delete(
                     &gateway(call.sender, call.context).await?,
                     call.head,
-                    &read(call.body).await?,
+                    &read(call.body, |body| ModuleBody::read(body, "moduleId")).await?,
                     call.context,
                 )
                 .await
@@ -178,14 +178,11 @@ async fn gateway(sender: Sender, context: &HttpContext) -> Result<DeviceIdentity
     Ok(context.router.call(GetGateway { device: identity.device, credential }).await?)
 }
 
-async fn read<T>(body: RequestBody<'_>) -> Result<T, HttpError>
-where
-    T: DeserializeOwned,
-{
-    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
-    let Object(read): Object<T> = json::read(&text, |text| serde_json::from_slice(text))
-        .map_err(|error| HttpError::Json(format!("the body is not the expected JSON: {error}")))?;
-    Ok(read)
+async fn read<T>(
+    body: RequestBody<'_>,
+    convert: fn(&TextFields) -> Result<T, HubError>,
+) -> Result<T, HttpError> {
+    Ok(TextFields::read_body(&body::read(body, JSON_BODY_BYTES_MAX).await?, convert)?)
 }
 
 /// The device that a request refers to: the first one in `authChain`, followed by its gateways.

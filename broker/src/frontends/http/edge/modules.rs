@@ -8,50 +8,39 @@ use ironhub_api::requests::registry::{DeleteModule, GetModule, ListModules, PutM
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::{DeviceId, ModuleId};
+use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::PutMode;
-use serde::Deserialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::target;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::object::Object;
 use crate::frontends::http::service::module_json;
 use crate::frontends::http::service::request::{if_match, json_reply, no_content};
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct PutBody {
     auth_chain: String,
     /// Stays text, because parsed JSON could need much more memory while the request waits.
-    module: Box<RawValue>,
+    module: String,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct NamedModule {
-    module_id: String,
+impl PutBody {
+    pub(super) fn read(body: &TextFields) -> Result<Self, HubError> {
+        let module = body.required_json("module")?.to_owned();
+        Ok(Self { auth_chain: body.required_text("authChain")?, module })
+    }
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct GetBody {
-    auth_chain: String,
-    target_module_id: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct ListBody {
-    auth_chain: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct DeleteBody {
+pub(super) struct ModuleBody {
     auth_chain: String,
     module_id: String,
+}
+
+impl ModuleBody {
+    pub(super) fn read(body: &TextFields, id_member: &str) -> Result<Self, HubError> {
+        let module_id = body.required_text(id_member)?;
+        Ok(Self { auth_chain: body.required_text("authChain")?, module_id })
+    }
 }
 
 /// `PUT …/putModuleOnBehalfOf`: creates a module, or updates it with `If-Match`.
@@ -62,11 +51,10 @@ pub(super) async fn put(
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &request.auth_chain, context).await?;
-    let Object(NamedModule { module_id }) = serde_json::from_str(request.module.get())
-        .map_err(|error| HttpError::Json(format!("module is not valid: {error}")))?;
+    let module_id = TextFields::parse(request.module.as_bytes())?.required_text("moduleId")?;
     let module = ModuleId::new(&module_id).map_err(HubError::from)?;
     let mode = if_match(&head.headers)?.map_or(PutMode::Create, PutMode::Update);
-    let wanted = module_json::read(device, module, &mode, request.module.get().as_bytes())?;
+    let wanted = module_json::read(device, module, &mode, request.module.as_bytes())?;
     let hub = &context.router;
     hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
     let module = hub.call(PutModule { mode, request: wanted }).await?;
@@ -76,11 +64,11 @@ pub(super) async fn put(
 /// `POST …/getModuleOnBehalfOf`.
 pub(super) async fn get(
     gateway: &DeviceIdentity,
-    request: &GetBody,
+    request: &ModuleBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &request.auth_chain, context).await?;
-    let module = ModuleId::new(&request.target_module_id).map_err(HubError::from)?;
+    let module = ModuleId::new(&request.module_id).map_err(HubError::from)?;
     let module = context.router.call(GetModule { device, module }).await?;
     Ok(json_reply(&module_json::write(&module)))
 }
@@ -88,10 +76,10 @@ pub(super) async fn get(
 /// `POST …/getModulesOnTargetDevice`.
 pub(super) async fn list(
     gateway: &DeviceIdentity,
-    request: &ListBody,
+    auth_chain: &str,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
-    let device = below(gateway, &request.auth_chain, context).await?;
+    let device = below(gateway, auth_chain, context).await?;
     let modules = context.router.call(ListModules { device }).await?;
     Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
 }
@@ -100,7 +88,7 @@ pub(super) async fn list(
 pub(super) async fn delete(
     gateway: &DeviceIdentity,
     head: &Parts,
-    request: &DeleteBody,
+    request: &ModuleBody,
     context: &HttpContext,
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, &request.auth_chain, context).await?;

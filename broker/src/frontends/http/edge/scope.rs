@@ -7,9 +7,9 @@ use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::edge::{EDGE_HUB, ScopePosition};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::json::TextFields;
 use ironhub_wire::mqtt::percent;
 use ironhub_wire::query_string;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::target;
@@ -21,12 +21,20 @@ use crate::frontends::http::service::request::json_reply;
 /// Default page size, the same as in IoT Edge.
 const PAGE_SIZE: usize = 10;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct PageBody {
     page_size: Option<usize>,
     continuation_link: Option<String>,
     auth_chain: String,
+}
+
+impl PageBody {
+    pub(super) fn read(body: &TextFields) -> Result<Self, HubError> {
+        Ok(Self {
+            page_size: body.read("pageSize", "must be an integer that is not negative")?,
+            continuation_link: body.text("continuationLink")?,
+            auth_chain: body.required_text("authChain")?,
+        })
+    }
 }
 
 /// `POST …/devicesAndModulesInTargetDeviceScope`.
@@ -86,12 +94,20 @@ async fn read_page(
     Ok(context.router.call(read).await?)
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub(super) struct EntryBody {
     target_device_id: String,
     target_module_id: Option<String>,
     auth_chain: String,
+}
+
+impl EntryBody {
+    pub(super) fn read(body: &TextFields) -> Result<Self, HubError> {
+        Ok(Self {
+            target_device_id: body.required_text("targetDeviceId")?,
+            target_module_id: body.text("targetModuleId")?,
+            auth_chain: body.required_text("authChain")?,
+        })
+    }
 }
 
 /// `POST …/getDeviceAndModuleOnBehalfOf`. The chain begins with the edge device to which the identity connected.

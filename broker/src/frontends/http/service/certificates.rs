@@ -12,10 +12,10 @@ use http::request::Parts;
 use hyper::StatusCode;
 use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
+use ironhub_domain::HubError;
 use ironhub_domain::auth::Authority;
+use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::IfMatch;
-use ironhub_domain::{HubError, json};
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::request::{if_match, json_reply, no_content};
@@ -23,7 +23,6 @@ use crate::clock;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
     DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, Policy, RequestBody, Resource,
     Subject,
@@ -70,20 +69,6 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .conditional()
     .changes(Subject::Hub),
 ];
-
-#[derive(Deserialize)]
-struct CertificateBody {
-    properties: Object<CertificateProperties>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct CertificateProperties {
-    certificate: String,
-    /// Whether the owner of the hub has verified the certificate authority. It can be used only if this is true.
-    #[serde(default)]
-    is_verified: bool,
-}
 
 /// `GET /certificates`.
 async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
@@ -147,17 +132,14 @@ async fn delete(name: &str, head: &Parts, context: &HttpContext) -> Result<Reply
 /// Parses the body. The hub sets the ETag and times.
 fn read(name: &str, body: &[u8]) -> Result<Authority, HttpError> {
     // Clients may send a response back, with the members that the hub sets.
-    let members: Value = serde_json::from_slice(body).unwrap_or_default();
-    json::check_members("the body", &members, &["properties", "name", "etag", "id", "type"])?;
+    let body = TextFields::parse(body)?;
+    body.allow_only(&["properties", "name", "etag", "id", "type"])?;
+    let properties = body.child("properties")?.named("properties");
     let known =
         ["certificate", "isVerified", "subject", "thumbprint", "expiry", "created", "updated"];
-    json::check_members("properties", json::get(&members, "properties"), &known)?;
-    let Object(body): Object<CertificateBody> = serde_json::from_slice(body).map_err(|error| {
-        HttpError::Json(format!("the body is not a valid certificate: {error}"))
-    })?;
-    let Object(properties) = body.properties;
+    properties.allow_only(&known)?;
     let now = clock::now();
-    let uploaded = UploadedAuthority::parse(&properties.certificate, now)
+    let uploaded = UploadedAuthority::parse(&properties.required_text("certificate")?, now)
         .map_err(|error| HubError::InvalidArgument(error.to_string()))?;
     Ok(Authority {
         name: name.to_owned(),
@@ -165,7 +147,7 @@ fn read(name: &str, body: &[u8]) -> Result<Authority, HttpError> {
         subject: uploaded.subject,
         thumbprint: uploaded.thumbprint,
         expires: uploaded.expires,
-        verified: properties.is_verified,
+        verified: properties.flag("isVerified")?.unwrap_or(false),
         etag: String::new(),
         created: now,
         updated: now,
@@ -227,11 +209,11 @@ mod tests {
         check(&body(&BASE64_STANDARD.encode(&pem), json!({"isVerified": true})), "ca true");
         check(&body(&device, json!({})), &UploadError::NotAuthority.to_string());
         check(&body("?", json!({})), &UploadError::Encoding.to_string());
-        let not_json = "the body is not a valid certificate";
-        check(&body(&pem, json!({"isVerified": "yes"})), not_json);
-        for body in ["", "{}", "[]", r#"{"properties":{}}"#, r#"{"properties":{"certificate":7}}"#]
-        {
-            check(body, not_json);
-        }
+        check(&body(&pem, json!({"isVerified": "yes"})), "isVerified must be true or false");
+        check("", "the body must be valid JSON");
+        check("[]", "the body must be a JSON object");
+        check("{}", "certificate is required");
+        check(r#"{"properties":{}}"#, "certificate is required");
+        check(r#"{"properties":{"certificate":7}}"#, "certificate must be a string");
     }
 }

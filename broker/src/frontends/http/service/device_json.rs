@@ -1,69 +1,22 @@
 //! Converts device identities from and to JSON (service-protocols.md 2.4).
 //!
-//! Reading: null means absent, and unknown members are ignored, because clients send whole responses back. A wrong type
-//! is an error with its position. Writing: all members of Azure IoT Hub are present, and times that were never set are
-//! in the year 1.
+//! All members of Azure IoT Hub are written, and times that were never set are in the year 1.
 
-use ironhub_domain::auth::SymmetricKeys;
-use ironhub_domain::device::{Authentication, DeviceStatus, Thumbprints};
+use ironhub_domain::HubError;
+use ironhub_domain::device::{Authentication, Thumbprints};
 use ironhub_domain::ids::DeviceId;
-use ironhub_domain::registry::{
-    AUTHENTICATION_OPTIONS, AuthenticationRequest, DEVICE_OPTIONS, DeviceRequest, write_members,
-};
+use ironhub_domain::json::TextFields;
+use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, write_members};
 use ironhub_domain::time::UnixMs;
-use ironhub_domain::{HubError, json};
-use serde::Deserialize;
 use serde_json::{Value, json};
 use time::OffsetDateTime;
 use time::macros::format_description;
 
 use crate::frontends::http::errors::HttpError;
-use crate::frontends::http::object::Object;
 use crate::router::request::DeviceView;
 
 /// The time for "never".
 const NEVER: &str = "0001-01-01T00:00:00Z";
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct DeviceBody {
-    device_id: Option<String>,
-    status: Option<String>,
-    status_reason: Option<String>,
-    authentication: Option<Object<AuthenticationBody>>,
-    capabilities: Option<Object<CapabilitiesBody>>,
-    device_scope: Option<String>,
-    parent_scopes: Option<Vec<String>>,
-}
-
-/// `authentication` of a device or module.
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct AuthenticationBody {
-    r#type: Option<String>,
-    symmetric_key: Option<Object<KeysBody>>,
-    x509_thumbprint: Option<Object<ThumbprintsBody>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct KeysBody {
-    primary_key: Option<String>,
-    secondary_key: Option<String>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ThumbprintsBody {
-    primary_thumbprint: Option<String>,
-    secondary_thumbprint: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct CapabilitiesBody {
-    iot_edge: Option<bool>,
-}
 
 /// The schemas of the members that services set, except `authentication`.
 pub(crate) fn schema() -> Value {
@@ -78,62 +31,15 @@ pub(crate) fn schema() -> Value {
 
 /// Parses the body of `PUT /devices/{id}`. The registry checks the values.
 pub fn read(id: DeviceId, body: &[u8]) -> Result<DeviceRequest, HttpError> {
-    json::check_spelling_in_text(body, &[&DEVICE_OPTIONS[..], &AUTHENTICATION_OPTIONS].concat())?;
-    let Object(body): Object<DeviceBody> = json::read(body, |body| serde_json::from_slice(body))
-        .map_err(|error| HttpError::Json(format!("the body is not a valid device: {error}")))?;
-    if let Some(named) = &body.device_id
+    let body = TextFields::parse(body)?;
+    if let Some(named) = body.text("deviceId")?
         && named != id.as_str()
     {
         let reason =
             format!("deviceId {named:?} in the body must match {:?} in the path", id.as_str());
         return Err(HubError::InvalidArgument(reason).into());
     }
-    let status = match body.status.as_deref() {
-        None => DeviceStatus::default(),
-        Some(text) => DeviceStatus::parse(text).ok_or_else(|| {
-            HubError::InvalidArgument(format!("status must be enabled or disabled; found {text:?}"))
-        })?,
-    };
-    Ok(DeviceRequest {
-        id,
-        status,
-        status_reason: body.status_reason,
-        authentication: authentication(body.authentication.unwrap_or_default().0)?,
-        iot_edge: body.capabilities.and_then(|c| c.0.iot_edge).unwrap_or(false),
-        device_scope: body.device_scope,
-        parent_scopes: body.parent_scopes.unwrap_or_default(),
-        group: None,
-    })
-}
-
-pub(super) fn authentication(body: AuthenticationBody) -> Result<AuthenticationRequest, HubError> {
-    let keys = body.symmetric_key.unwrap_or_default().0;
-    let keys = SymmetricKeys {
-        primary: keys.primary_key.unwrap_or_default(),
-        secondary: keys.secondary_key.unwrap_or_default(),
-    };
-    let thumbprints = body.x509_thumbprint.unwrap_or_default().0;
-    let thumbprints = Thumbprints {
-        primary: thumbprints.primary_thumbprint.filter(|text| !text.is_empty()),
-        secondary: thumbprints.secondary_thumbprint.filter(|text| !text.is_empty()),
-    };
-    let Some(kind) = body.r#type else {
-        // Clients with the oldest API versions omit the type, so it is derived from the other members.
-        return Ok(if thumbprints == Thumbprints::default() {
-            AuthenticationRequest::Sas(keys)
-        } else {
-            AuthenticationRequest::SelfSigned(thumbprints)
-        });
-    };
-    match kind.to_ascii_lowercase().as_str() {
-        "sas" => Ok(AuthenticationRequest::Sas(keys)),
-        "selfsigned" => Ok(AuthenticationRequest::SelfSigned(thumbprints)),
-        "certificateauthority" => Ok(AuthenticationRequest::CertificateAuthority),
-        "none" => Ok(AuthenticationRequest::None),
-        _ => Err(HubError::InvalidArgument(format!(
-            "authentication.type must be one of: sas, selfSigned, certificateAuthority, none; found {kind:?}"
-        ))),
-    }
+    Ok(DeviceRequest::read(id, &body)?)
 }
 
 /// Converts an identity to JSON.

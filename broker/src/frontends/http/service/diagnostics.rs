@@ -6,8 +6,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::ids::DeviceId;
+use ironhub_domain::json::TextFields;
 use ironhub_domain::provisioning::RegistrationId;
-use serde::Deserialize;
 
 use super::cluster::cluster;
 use super::devices::top;
@@ -15,7 +15,6 @@ use super::request::{parameter, typed_reply};
 use crate::frontends::http::access::Sender;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
     Access, Call, Device, Json, OWNER, Operation, Path, Policy, READ, Subject,
 };
@@ -176,17 +175,12 @@ fn select_related(own: &[LogEntry], others: &[LogEntry]) -> Vec<LogEntry> {
     related
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LevelBody {
-    filter: String,
-    seconds: Option<u64>,
-}
-
 async fn put_level(mut call: Call<'_>) -> Result<Reply, HttpError> {
     let text = body::read(call.body.as_mut(), JSON_BODY_BYTES_MAX).await?;
-    let Object(LevelBody { filter, seconds }) = serde_json::from_slice(&text)
-        .map_err(|error| HttpError::Json(format!("the body is not a valid log level: {error}")))?;
+    let (filter, seconds) = TextFields::read_body(&text, |body| {
+        body.allow_only(&["filter", "seconds"])?;
+        Ok((body.required_text("filter")?, body.number("seconds")?))
+    })?;
     let seconds = seconds.unwrap_or(LOG_LEVEL_SECONDS);
     if seconds > LOG_LEVEL_SECONDS_MAX {
         let why = format!("seconds must be 0 to {LOG_LEVEL_SECONDS_MAX} (30 days)");

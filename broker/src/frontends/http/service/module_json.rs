@@ -1,26 +1,14 @@
 //! Converts module identities from and to JSON (service-protocols.md 2.4).
 
+use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, ModuleId};
-use ironhub_domain::registry::{
-    AUTHENTICATION_OPTIONS, AuthenticationRequest, ModuleRequest, PutMode,
-};
-use ironhub_domain::{HubError, json};
-use serde::Deserialize;
+use ironhub_domain::json::TextFields;
+use ironhub_domain::registry::{AuthenticationRequest, ModuleRequest, PutMode};
 use serde_json::{Value, json};
 
-use super::device_json::{AuthenticationBody, authentication, authentication_json, moment};
+use super::device_json::{authentication_json, moment};
 use crate::frontends::http::errors::HttpError;
-use crate::frontends::http::object::Object;
 use crate::router::request::ModuleView;
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct ModuleBody {
-    device_id: Option<String>,
-    module_id: Option<String>,
-    authentication: Option<Object<AuthenticationBody>>,
-    managed_by: Option<String>,
-}
 
 /// Parses the body of `PUT /devices/{id}/modules/{mid}`.
 pub fn read(
@@ -29,25 +17,19 @@ pub fn read(
     mode: &PutMode,
     body: &[u8],
 ) -> Result<ModuleRequest, HttpError> {
-    json::check_spelling_in_text(body, &AUTHENTICATION_OPTIONS)?;
-    let Object(body): Object<ModuleBody> = json::read(body, |body| serde_json::from_slice(body))
-        .map_err(|error| HttpError::Json(format!("the body is not a valid module: {error}")))?;
-    let named = [
-        ("deviceId", body.device_id, device.as_str()),
-        ("moduleId", body.module_id, module.as_str()),
-    ];
-    for (field, named, path) in named {
-        if named.as_deref().is_some_and(|named| named != path) {
+    let body = TextFields::parse(body)?;
+    for (field, path) in [("deviceId", device.as_str()), ("moduleId", module.as_str())] {
+        if body.text(field)?.is_some_and(|named| named != path) {
             let reason = format!("{field} in the body must match {path:?} in the path");
             return Err(HubError::InvalidArgument(reason).into());
         }
     }
-    let authentication = match (authentication(body.authentication.unwrap_or_default().0)?, mode) {
+    let authentication = match (AuthenticationRequest::read(&body)?, mode) {
         // As in Azure IoT Hub, the new module gets keys. Version 2 of the .NET SDK sends this type by default.
         (AuthenticationRequest::None, PutMode::Create) => AuthenticationRequest::default(),
         (wanted, _) => wanted,
     };
-    Ok(ModuleRequest { device, id: module, authentication, managed_by: body.managed_by })
+    Ok(ModuleRequest { device, id: module, authentication, managed_by: body.text("managedBy")? })
 }
 
 /// Converts a module to JSON.

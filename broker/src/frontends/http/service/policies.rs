@@ -10,33 +10,17 @@ use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::console::Role;
+use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::PolicyKey;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::request::{json_reply, no_content};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::object::Object;
 use crate::frontends::http::operation::{
     Access, Call, Content, DONE, Json, KeysOf, OBJECT, OWNER, Operation, Path, Subject,
 };
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase", deny_unknown_fields)]
-struct PolicyBody {
-    key_name: Option<String>,
-    rights: String,
-    primary_key: Option<String>,
-    secondary_key: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct RegenerateBody {
-    key: String,
-}
 
 const KEYS: &str =
     "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/listkeys";
@@ -131,8 +115,10 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
     let hub = &call.context.router;
     let name = call.name().to_owned();
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
-    let Object(RegenerateBody { key }) = serde_json::from_slice(&text)
-        .map_err(|error| HttpError::Json(format!("the body must name the key: {error}")))?;
+    let key = TextFields::read_body(&text, |body| {
+        body.allow_only(&["key"])?;
+        body.required_text("key")
+    })?;
     let key = PolicyKey::parse(&key)
         // Clients of a policy always need one valid key.
         .filter(|key| *key != PolicyKey::Both)
@@ -142,9 +128,9 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
 
 /// Parses the body. The hub creates keys that are empty.
 fn read(name: &str, body: &[u8]) -> Result<Policy, HttpError> {
-    let Object(body): Object<PolicyBody> = serde_json::from_slice(body)
-        .map_err(|error| HttpError::Json(format!("the body is not a valid policy: {error}")))?;
-    if let Some(named) = body.key_name
+    let body = TextFields::parse(body)?;
+    body.allow_only(&["keyName", "rights", "primaryKey", "secondaryKey"])?;
+    if let Some(named) = body.text("keyName")?
         && named != name
     {
         let reason = format!("keyName {named:?} in the body must match {name:?} in the path");
@@ -153,10 +139,10 @@ fn read(name: &str, body: &[u8]) -> Result<Policy, HttpError> {
     Ok(Policy {
         name: name.to_owned(),
         keys: SymmetricKeys {
-            primary: body.primary_key.unwrap_or_default(),
-            secondary: body.secondary_key.unwrap_or_default(),
+            primary: body.text("primaryKey")?.unwrap_or_default(),
+            secondary: body.text("secondaryKey")?.unwrap_or_default(),
         },
-        permissions: Permissions::parse(&body.rights)?,
+        permissions: Permissions::parse(&body.required_text("rights")?)?,
     })
 }
 
@@ -191,8 +177,11 @@ mod tests {
         check(r#"{"rights":"Everything"}"#, "\"Everything\" must be one of");
         check(r#"{"rights":""}"#, "must be one of");
         check(r#"{"rights":"DeviceConnect","keyName":"other"}"#, "must match \"mine\"");
-        for body in ["", "{}", "[]", "7", r#"{"rights":null}"#, r#"{"rights":7}"#] {
-            check(body, "the body is not a valid policy");
-        }
+        check("", "the body must be valid JSON");
+        check("[]", "the body must be a JSON object");
+        check("7", "the body must be a JSON object");
+        check("{}", "rights is required");
+        check(r#"{"rights":null}"#, "rights is required");
+        check(r#"{"rights":7}"#, "rights must be a string");
     }
 }

@@ -7,7 +7,7 @@ use ironhub_api::requests::registry::{CountRegistry, RunQuery};
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
-use ironhub_domain::json::{self, member};
+use ironhub_domain::json::TextFields;
 use serde_json::{Value, json};
 
 use super::request::json_reply;
@@ -120,13 +120,9 @@ pub(super) fn continuation(headers: &HeaderMap) -> Result<Option<&str>, HubError
 }
 
 fn text(body: &[u8]) -> Result<String, HttpError> {
-    let json: Value = json::read(body, |body| serde_json::from_slice(body))
-        .map_err(|error| body_error(&error.to_string()))?;
-    match json.as_object().and_then(|members| member(members.iter(), "query")) {
-        Some(Value::String(text)) => Ok(text.clone()),
-        Some(_) => Err(body_error("query must be a string")),
-        None => Err(body_error("member query is missing")),
-    }
+    let fields = TextFields::parse(body)
+        .map_err(|error| HttpError::Json(format!("{error}; send {{\"query\":\"...\"}}")))?;
+    Ok(fields.required_text("query")?)
 }
 
 pub(super) fn reply(page: QueryPage) -> Reply {
@@ -151,10 +147,6 @@ pub(super) fn reply(page: QueryPage) -> Reply {
         headers.insert(CONTINUATION, token);
     }
     reply
-}
-
-fn body_error(why: &str) -> HttpError {
-    HttpError::Json(format!("the body must be {{\"query\":\"...\"}}: {why}"))
 }
 
 #[cfg(test)]
@@ -192,9 +184,10 @@ mod tests {
             };
         check(r#"{"query":"SELECT 1","other":2}"#, Ok("SELECT 1"));
         check(r#"{"Query":"SELECT 1"}"#, Ok("SELECT 1"));
-        check("{}", Err("member query is missing"));
-        check("[]", Err("member query is missing"));
-        check(r#"{"query":null}"#, Err("query must be a string"));
+        check("{}", Err("query is required"));
+        check("[]", Err("the body must be a JSON object"));
+        check(r#"{"query":null}"#, Err("query is required"));
+        check(r#"{"query":7}"#, Err("query must be a string"));
         check(r#"{"query":"#, Err("EOF"));
         check("", Err("EOF"));
     }

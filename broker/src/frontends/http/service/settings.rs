@@ -48,8 +48,7 @@ async fn patch(
 ) -> Result<Reply, HttpError> {
     let condition = if_match(&head.headers)?;
     let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
-    let changes = serde_json::from_slice(&text)
-        .map_err(|error| HttpError::Json(format!("the body is not valid JSON: {error}")))?;
+    let changes = ironhub_domain::json::parse(&text, "a JSON object")?;
     Ok(reply(context.router.call(ChangeSettings { changes, if_match: condition }).await?))
 }
 

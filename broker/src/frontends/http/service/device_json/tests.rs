@@ -1,4 +1,5 @@
-use ironhub_domain::device::DeviceIdentity;
+use ironhub_domain::auth::SymmetricKeys;
+use ironhub_domain::device::{DeviceIdentity, DeviceStatus};
 
 use super::*;
 
@@ -91,19 +92,19 @@ fn refuses_malformed_json_and_wrong_types() {
         "{} {}",
         "{\"deviceId\":\"d1\",,}",
     ] {
-        check(body, Err("the body is not a valid device"));
+        check(body, Err("the body must be"));
     }
     for (body, part) in [
-        (r#"{"deviceId":1}"#, "expected a string"),
-        (r#"{"status":true}"#, "expected a string"),
-        (r#"{"statusReason":{}}"#, "expected a string"),
-        (r#"{"authentication":"sas"}"#, "expected an object"),
-        (r#"{"authentication":["sas",null,null]}"#, "expected an object"),
-        (r#"{"capabilities":[true]}"#, "expected an object"),
-        (r#"{"authentication":{"symmetricKey":{"primaryKey":5}}}"#, "expected a string"),
-        (r#"{"capabilities":{"iotEdge":"yes"}}"#, "expected a boolean"),
-        (r#"{"parentScopes":"a"}"#, "expected a sequence"),
-        (r#"{"parentScopes":[1]}"#, "expected a string"),
+        (r#"{"deviceId":1}"#, "deviceId must be a string"),
+        (r#"{"status":true}"#, "status must be a string"),
+        (r#"{"statusReason":{}}"#, "statusReason must be a string"),
+        (r#"{"authentication":"sas"}"#, "authentication must be an object"),
+        (r#"{"authentication":["sas",null,null]}"#, "authentication must be an object"),
+        (r#"{"capabilities":[true]}"#, "capabilities must be an object"),
+        (r#"{"authentication":{"symmetricKey":{"primaryKey":5}}}"#, "primaryKey must be a string"),
+        (r#"{"capabilities":{"iotEdge":"yes"}}"#, "iotEdge must be true or false"),
+        (r#"{"parentScopes":"a"}"#, "parentScopes must be an array"),
+        (r#"{"parentScopes":[1]}"#, "parentScopes must contain only strings"),
         (r#"{"status":"paused"}"#, "must be enabled or disabled"),
         (r#"{"deviceId":"D1"}"#, "must match \"d1\" in the path"),
         (r#"{"deviceId":""}"#, "must match \"d1\" in the path"),
@@ -114,7 +115,7 @@ fn refuses_malformed_json_and_wrong_types() {
     // Deeply nested JSON must not overflow the stack, whether it is ignored or parsed.
     let deep = |field| format!(r#"{{"{field}":{}{}}}"#, "[".repeat(30_000), "]".repeat(30_000));
     check(&deep("unknown"), Ok(DeviceRequest::new(id())));
-    check(&deep("parentScopes"), Err("expected a string"));
+    check(&deep("parentScopes"), Err("parentScopes must contain only strings"));
 }
 
 #[test]
