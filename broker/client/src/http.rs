@@ -218,11 +218,11 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, duplex};
+    use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, duplex};
 
     use super::*;
 
-    /// Responds with the first line of the request. Its path can ask it to `close` the connection, or to `hang`.
+    /// Responds with the first line of the request. Its path can ask it to `close` or `upgrade` the connection, or to `hang`.
     #[derive(Default)]
     struct Echo {
         connections: AtomicUsize,
@@ -243,6 +243,14 @@ mod tests {
                     requests.fetch_add(1, Ordering::Relaxed);
                     if line.contains("close") {
                         return;
+                    }
+                    if line.contains("upgrade") {
+                        lines
+                            .get_mut()
+                            .write_all(b"HTTP/1.1 101 Switching\r\n\r\n!")
+                            .await
+                            .unwrap();
+                        continue;
                     }
                     let length = line.len() + usize::from(line.contains("hang"));
                     let reply =
@@ -275,6 +283,19 @@ mod tests {
             assert_eq!(get(&client, url).await.unwrap(), format!("GET {path} HTTP/1.1"));
         }
         assert_eq!(client.connector.connections.into_inner(), 4);
+    }
+
+    #[tokio::test]
+    async fn an_upgraded_connection_outlives_its_client() {
+        let client = HttpClient::new(Echo::default());
+        let request = Request::get("/upgrade").body(Full::<Bytes>::default()).unwrap();
+        let mut response = client.send(request, UNLIMITED).await.unwrap();
+        let mut stream = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
+        drop(response);
+        drop(client);
+        assert_eq!(stream.read_u8().await.unwrap(), b'!');
+        stream.write_all(b"again\r\n\r\n").await.unwrap();
+        assert_eq!(stream.read_u8().await.unwrap(), b'H');
     }
 
     #[tokio::test]
