@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
-use serde::Serialize;
+use anyhow::{bail, ensure};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -71,6 +71,22 @@ struct Report {
     scenario: &'static str,
     devices: u64,
     steps: Vec<Step>,
+}
+
+/// The response about a job that changes twins or exports devices.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JobStatus {
+    job_id: String,
+    status: String,
+    device_job_statistics: Option<JobStatistics>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct JobStatistics {
+    succeeded_count: u64,
+    failed_count: u64,
 }
 
 pub async fn run(args: RegistryArgs) -> anyhow::Result<bool> {
@@ -204,12 +220,8 @@ async fn job(service: &Service, steps: &mut Steps, devices: u64) -> anyhow::Resu
     });
     let path = format!("/jobs/v2/{id}");
     service.request("PUT", &path, &body.to_string()).await?;
-    let done = wait(service, &path, devices).await?;
-    let statistics = &done["deviceJobStatistics"];
-    ensure!(
-        done["status"] == "completed" && statistics["succeededCount"].as_u64() >= Some(devices),
-        "the job failed: {done}"
-    );
+    let succeeded = wait(service, &path, devices).await?;
+    ensure!(succeeded >= devices, "the job changed only {succeeded} of {devices} devices");
     steps.add("job: all desired properties", devices, start);
     Ok(())
 }
@@ -223,25 +235,25 @@ async fn export(
     let start = Instant::now();
     let body = json!({ "type": "export", "outputBlobContainerUri": uri });
     let started = service.request("POST", "/jobs/create", &body.to_string()).await?;
-    let id = started["jobId"].as_str().context("the export has no job id")?;
-    let done = wait(service, &format!("/jobs/{id}"), devices).await?;
-    ensure!(done["status"] == "completed", "the export failed: {done}");
+    let id = JobStatus::deserialize(started)?.job_id;
+    wait(service, &format!("/jobs/{id}"), devices).await?;
     steps.add("export", devices, start);
     Ok(())
 }
 
-/// Polls a job until it has ended.
-async fn wait(service: &Service, path: &str, devices: u64) -> anyhow::Result<Value> {
+/// Polls a job until it has completed. Returns the number of devices that it has changed.
+async fn wait(service: &Service, path: &str, devices: u64) -> anyhow::Result<u64> {
     let progress = bar(devices, "waiting");
     let start = Instant::now();
     while start.elapsed() < JOB_TIMEOUT {
-        let job = service.request("GET", path, "").await?;
-        let statistics = &job["deviceJobStatistics"];
-        let counts = ["succeededCount", "failedCount"].map(|name| statistics[name].as_u64());
-        progress.set_position(counts.into_iter().flatten().sum());
-        if matches!(job["status"].as_str(), Some("completed" | "failed" | "cancelled")) {
+        let response = service.request("GET", path, "").await?;
+        let job = JobStatus::deserialize(&response)?;
+        let statistics = job.device_job_statistics.unwrap_or_default();
+        progress.set_position(statistics.succeeded_count + statistics.failed_count);
+        ensure!(!matches!(&*job.status, "failed" | "cancelled"), "the job failed: {response}");
+        if job.status == "completed" {
             progress.finish_and_clear();
-            return Ok(job);
+            return Ok(statistics.succeeded_count);
         }
         sleep(JOB_POLL_INTERVAL).await;
     }
