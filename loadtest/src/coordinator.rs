@@ -11,12 +11,13 @@ use indicatif::ProgressBar;
 use tokio::sync::{mpsc, watch};
 
 use self::merge::Merger;
+pub use self::merge::NoConnection;
 use self::remote::RemoteAgent;
 use self::resources::Monitor;
 use crate::channel;
 use crate::engine::{self, Event, Job, Phase};
 use crate::hub::{Hub, HubArgs};
-use crate::plan::{Command, Plan};
+use crate::plan::{Command, Load, Plan};
 use crate::results::{CommandResult, Run};
 use crate::scenario::{SAMPLE_INTERVAL, second_interrupt, time_bar};
 
@@ -49,6 +50,9 @@ pub struct Setup {
     pub metrics: Vec<String>,
     #[command(flatten)]
     pub hub: HubArgs,
+    /// Whether progress is shown only on a terminal.
+    #[arg(skip)]
+    pub quiet: bool,
 }
 
 struct Coordinator<'a> {
@@ -107,9 +111,14 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
     coordinator.control.send_replace(Phase::Run(epoch));
     let readings = RefCell::default();
     let (end, interrupted) = tokio::select! {
-        end = coordinator.follow(epoch, &readings) => end?,
+        end = coordinator.follow(epoch, &readings, setup.quiet) => end?,
         never = monitor.record(epoch, &readings) => match never {},
     };
+    let mut readings = readings.into_inner();
+    if readings.len() == end as usize {
+        // The run has ended within its last second.
+        readings.push(monitor.read().await);
+    }
     let commands = coordinator.end_commands().await;
     let (loads, generator) = coordinator.merger.finish(end, !interrupted, setup.agents.len());
     let mut run = Run {
@@ -127,7 +136,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         hub: None,
         commands,
     };
-    run.hub = resources::summarize(&readings.into_inner(), &run, !setup.metrics.is_empty());
+    run.hub = resources::summarize(&readings, &run, !setup.metrics.is_empty());
     Ok(run)
 }
 
@@ -143,7 +152,7 @@ impl Coordinator<'_> {
             }
         }
         spinner.finish_and_clear();
-        self.merger.check_connections()
+        Ok(self.merger.check_connections()?)
     }
 
     /// Collects samples until all threads have ended. Returns the second at which the measurement ended, and whether the
@@ -152,6 +161,7 @@ impl Coordinator<'_> {
         &mut self,
         epoch: Instant,
         readings: &RefCell<resources::Readings>,
+        quiet: bool,
     ) -> anyhow::Result<(u32, bool)> {
         let mut end = self.plan.warmup + self.plan.duration;
         let bar = time_bar(Duration::from_secs(end.into()));
@@ -166,7 +176,7 @@ impl Coordinator<'_> {
             tokio::select! {
                 event = self.events.recv() => match event.context("the generator has ended early")? {
                     Event::Sample(sample) => match self.merger.add(sample) {
-                        Some(line) if bar.is_hidden() => eprintln!("{line}"),
+                        Some(line) if bar.is_hidden() && !quiet => eprintln!("{line}"),
                         Some(line) => bar.println(line),
                         None => {}
                     },
@@ -199,7 +209,14 @@ impl Coordinator<'_> {
             self.start_commands(epoch)?;
             let is_measured =
                 self.merger.seconds() >= end && readings.borrow().len() > end as usize;
-            if is_measured && idle == self.shares && !self.merger.awaits_events(last_second) {
+            let is_early = last_second < end && self.plan.loads.iter().all(Load::can_end_early);
+            if (is_measured || is_early)
+                && idle == self.shares
+                && !self.merger.awaits_events(last_second)
+            {
+                if is_early {
+                    end = last_second + 1;
+                }
                 self.control.send_replace(Phase::Stop);
             }
         }

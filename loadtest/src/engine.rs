@@ -1,7 +1,8 @@
 //! Runs a share of a plan in one thread. The coordinator and its agents start these threads.
 //!
 //! Each device is a task ([`device`]). [`schedule`] determines when its operations are due, [`operation`] performs them
-//! over [`mqtt`], [`amqp`] or HTTPS, and [`recorder`] reports the results once per second.
+//! over [`mqtt`], [`amqp`] or HTTPS, and [`recorder`] reports the results once per second. Telemetry over [`mqtt`] and
+//! through the [`gateway`] API takes a shorter path: the connection sends the messages, and a [`window`] tracks them.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -20,9 +21,9 @@ use tokio::task::{JoinSet, LocalSet};
 
 use self::device::{Device, Group};
 use self::recorder::Recorder;
-pub use self::recorder::{Sample, Tally};
+pub use self::recorder::{LOST, Sample, Tally, UNANSWERED, UNSENT};
 use crate::hub::Hub;
-use crate::plan::{Plan, STAMP_BYTES, Scenario};
+use crate::plan::{Plan, Protocol, STAMP_BYTES, Scenario};
 use crate::registry;
 use crate::report::Errors;
 use crate::scenario::{CONCURRENT_CONNECTS_MAX, check_files};
@@ -31,13 +32,18 @@ use crate::session::CONNECT_TIMEOUT;
 mod amqp;
 mod consumer;
 mod device;
+mod gateway;
 mod mqtt;
 mod operation;
 mod recorder;
 mod schedule;
+mod window;
 
 /// Nanoseconds. All times of the engine are nanoseconds since the start of the warm-up.
 pub const SECOND: u64 = 1_000_000_000;
+
+/// Length of [`Worker::noise`]. It fits into the first cache of the processor.
+const NOISE_WORDS: usize = 256;
 
 /// The work of one process. Device `d` of each load belongs to share `d % shares`, and each share is a thread.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -80,7 +86,9 @@ pub fn start(
     events: &UnboundedSender<Event>,
 ) -> anyhow::Result<()> {
     let devices = job.plan.first_device(job.plan.loads.len());
-    check_files(devices * job.threads / job.shares, "use more --agents")?;
+    let attached = job.plan.loads.iter().filter(|load| load.protocol == Protocol::Gateway);
+    let connections = devices - attached.map(|load| load.devices).sum::<usize>();
+    check_files(connections * job.threads / job.shares, "use more --agents")?;
     let hub = Arc::new(hub);
     for share in job.first_share..job.first_share + job.threads {
         let job = job.clone();
@@ -115,6 +123,10 @@ struct Worker {
     epoch: Cell<Option<Instant>>,
     recorder: RefCell<Recorder>,
     random: RefCell<SmallRng>,
+    /// Random words, from which payloads are derived.
+    noise: [u64; NOISE_WORDS],
+    /// MQTT connections borrow this empty buffer for each write, so that it stays in the cache of the processor.
+    write_buffer: RefCell<Vec<u8>>,
 }
 
 impl Worker {
@@ -127,7 +139,19 @@ impl Worker {
     ) -> Self {
         let recorder = RefCell::new(Recorder::new(&job.plan, share, events.clone()));
         let random = RefCell::new(SmallRng::from_os_rng());
-        Self { job, share, hub, phase, events, epoch: Cell::new(None), recorder, random }
+        let noise = rand::random();
+        Self {
+            job,
+            share,
+            hub,
+            phase,
+            events,
+            epoch: Cell::new(None),
+            recorder,
+            random,
+            noise,
+            write_buffer: RefCell::default(),
+        }
     }
 
     async fn run(self: Rc<Self>) -> anyhow::Result<()> {
@@ -145,11 +169,7 @@ impl Worker {
         self.epoch.set(Some(epoch));
         self.recorder.borrow_mut().start();
         let work = async {
-            try_join_all(groups.iter().map(|(group, devices)| schedule::pace(group, devices)))
-                .await?;
-            while let Some(ended) = devices.join_next().await {
-                ended?;
-            }
+            self.run_devices(&groups, &mut devices).await?;
             let _ = self.events.send(Event::Idle);
             self.wait_for_stop().await;
             anyhow::Ok(())
@@ -165,6 +185,34 @@ impl Worker {
             () = sample => {}
         }
         self.recorder.borrow_mut().flush();
+        Ok(())
+    }
+
+    /// Returns when the operations of all devices have ended or were given up.
+    async fn run_devices(
+        &self,
+        groups: &[(Rc<Group>, Vec<Rc<Device>>)],
+        tasks: &mut JoinSet<()>,
+    ) -> anyhow::Result<()> {
+        let pace = async {
+            try_join_all(groups.iter().map(|(group, devices)| schedule::pace(group, devices)))
+                .await?;
+            let Some(drain) = self.job.plan.drain else { return std::future::pending().await };
+            tokio::time::sleep(Duration::from_secs(drain.into())).await;
+            anyhow::Ok(())
+        };
+        let join = async {
+            while let Some(ended) = tasks.join_next().await {
+                ended?;
+            }
+            anyhow::Ok(())
+        };
+        tokio::select! {
+            result = pace => result?,
+            result = join => result?,
+        }
+        tasks.shutdown().await;
+        groups.iter().flat_map(|(_, devices)| devices).for_each(|device| device.give_up());
         Ok(())
     }
 
@@ -190,8 +238,16 @@ impl Worker {
             if self.job.create {
                 self.register(&devices).await?;
             }
+            let start = tokio::time::Instant::now();
             let mut attempts = stream::iter(devices.clone())
-                .map(|device| async { (device.connect().await, device) })
+                .map(async |device| {
+                    if let Some(rate) = load.connect_rate {
+                        // Positions are unique among all shares, so together they connect at this rate.
+                        let delay = Duration::from_secs_f64(device.position as f64 / rate);
+                        tokio::time::sleep_until(start + delay).await;
+                    }
+                    (device.connect().await, device)
+                })
                 .buffer_unordered(CONCURRENT_CONNECTS_MAX);
             let mut errors = Errors::default();
             while let Some((connection, device)) = attempts.next().await {
@@ -238,12 +294,24 @@ impl Worker {
     /// Returns random bytes, which the hub cannot compress. They start with the id of the run and `value`.
     fn payload(&self, size: usize, value: u64) -> Vec<u8> {
         let mut payload = vec![0; size];
-        self.random.borrow_mut().fill_bytes(&mut payload);
-        if size >= STAMP_BYTES {
+        self.fill_payload(&mut payload, value);
+        payload
+    }
+
+    fn fill_payload(&self, payload: &mut [u8], value: u64) {
+        // A new mask for each part of the noise is many times faster than random numbers, and repeats no word either.
+        for part in payload.chunks_mut(size_of_val(&self.noise)) {
+            let mask = self.random.borrow_mut().next_u64();
+            let (words, rest) = part.as_chunks_mut();
+            for (word, noise) in words.iter_mut().zip(&self.noise) {
+                *word = (noise ^ mask).to_ne_bytes();
+            }
+            rest.iter_mut().zip(mask.to_ne_bytes()).for_each(|(byte, mask)| *byte = mask);
+        }
+        if payload.len() >= STAMP_BYTES {
             payload[..8].copy_from_slice(&self.job.id.to_be_bytes());
             payload[8..STAMP_BYTES].copy_from_slice(&value.to_be_bytes());
         }
-        payload
     }
 
     /// Returns the value in a result of [`Self::payload`]. `None` if the payload is not from this run.

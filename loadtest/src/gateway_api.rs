@@ -1,22 +1,22 @@
 //! A client of the gateway API of Ironhub, through which adapters connect devices with other protocols.
 
 use std::future::Future;
-use std::net::SocketAddr;
 use std::pin::Pin;
-use std::task::{Context, Poll};
-use std::{fmt, io};
+use std::task::{Context, Poll, ready};
 
+use anyhow::anyhow;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
-use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::mpsc::Receiver;
 use tonic::Streaming;
 use tonic::body::Body;
 use tower_service::Service;
 
 use self::v1::gateway_client::GatewayClient;
-use crate::target::TlsTarget;
+use self::v1::request::Operation;
+use crate::session;
+use crate::target::Target;
 
 /// The messages of the API, which `proto/ironhub/gateway/v1/gateway.proto` documents.
 #[allow(clippy::all, clippy::pedantic, missing_docs)]
@@ -26,50 +26,26 @@ pub mod v1 {
 
 /// Flow control window. Large enough that responses never wait for it.
 const WINDOW_BYTES: u32 = 4 << 20;
-
-#[derive(Debug, thiserror::Error)]
-pub enum GatewayError {
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("{0}")]
-    Http(#[from] hyper::Error),
-    #[error("the token is not ASCII")]
-    Token,
-    #[error("{:?}: {}", .0.code(), .0.message())]
-    Refused(Box<tonic::Status>),
-    #[error("closed by the hub")]
-    Closed,
-}
-
-impl From<tonic::Status> for GatewayError {
-    fn from(status: tonic::Status) -> Self {
-        Self::Refused(Box::new(status))
-    }
-}
+/// Size at which a batch is sent. The hub accepts 512 KB, and a message can have 256 KB.
+const BATCH_BYTES: usize = 128 * 1024;
+/// Approximate size of a request with a token, and without payloads.
+const REQUEST_BYTES: usize = 512;
 
 /// The address of a hub's listener for adapters, and the credentials of the adapter.
 pub struct GatewayLogin {
-    pub address: SocketAddr,
-    pub tls: TlsTarget,
+    pub target: Target,
     /// A SAS token of a policy with the permission GatewayConnect.
     pub token: String,
 }
 
-impl fmt::Display for GatewayLogin {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} (gateway API)", self.address)
-    }
-}
-
 impl GatewayLogin {
-    /// Opens a stream that sends these batches, and returns the events of the hub.
+    /// Opens a stream to the address `index` that sends the requests of `queue`, and returns the events of the hub.
     pub async fn open(
         &self,
-        mut batches: UnboundedReceiver<v1::AdapterBatch>,
-    ) -> Result<Streaming<v1::HubBatch>, GatewayError> {
-        let tcp = TcpStream::connect(self.address).await?;
-        tcp.set_nodelay(true)?;
-        let stream = self.tls.connector.connect(self.tls.server.clone(), tcp).await?;
+        index: usize,
+        mut queue: Receiver<v1::Request>,
+    ) -> anyhow::Result<Streaming<v1::HubBatch>> {
+        let stream = session::open(&self.target, index, None).await?;
         let (sender, connection) = Builder::new(TokioExecutor::new())
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
@@ -79,12 +55,33 @@ impl GatewayLogin {
         tokio::spawn(connection);
         let origin = http::Uri::from_static("https://ironhub");
         let mut client = GatewayClient::with_origin(Requests(sender), origin);
-        let batches = futures_util::stream::poll_fn(move |cx| batches.poll_recv(cx));
+        let batches = futures_util::stream::poll_fn(move |cx| poll_batch(&mut queue, cx));
         let mut request = tonic::Request::new(batches);
-        let token = self.token.parse().map_err(|_| GatewayError::Token)?;
-        request.metadata_mut().insert("authorization", token);
-        Ok(client.connect(request).await?.into_inner())
+        request.metadata_mut().insert("authorization", self.token.parse()?);
+        let response = client.connect(request).await;
+        let response =
+            response.map_err(|status| anyhow!("{:?}: {}", status.code(), status.message()))?;
+        Ok(response.into_inner())
     }
+}
+
+/// Takes the waiting requests as one batch.
+fn poll_batch(
+    queue: &mut Receiver<v1::Request>,
+    cx: &mut Context<'_>,
+) -> Poll<Option<v1::AdapterBatch>> {
+    let mut next = ready!(queue.poll_recv(cx));
+    let mut requests = Vec::new();
+    let mut bytes = 0;
+    while let Some(request) = next {
+        bytes += REQUEST_BYTES;
+        if let Some(Operation::Telemetry(telemetry)) = &request.operation {
+            bytes += telemetry.messages.iter().map(|message| message.body.len()).sum::<usize>();
+        }
+        requests.push(request);
+        next = if bytes < BATCH_BYTES { queue.try_recv().ok() } else { None };
+    }
+    Poll::Ready((!requests.is_empty()).then_some(v1::AdapterBatch { requests }))
 }
 
 /// Sends the requests of the generated client over one HTTP/2 connection.

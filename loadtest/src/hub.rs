@@ -10,12 +10,15 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sha2::{Digest as _, Sha256};
 
+use crate::gateway_api::GatewayLogin;
 use crate::plan::{Auth, Plan, Protocol, Scenario};
 use crate::sas::{self, ConnectionString};
 use crate::service::Service;
 use crate::target::{self, AccessArgs, Fleet, Identity, Target, TlsTarget};
 
 const EVENTS_VARIABLE: &str = "IRONHUB_EVENTHUB_CONNECTION_STRING";
+pub const GATEWAY_VARIABLE: &str = "IRONHUB_GATEWAY";
+pub const GATEWAY_PORT: u16 = 7443;
 /// The PKCS #8 encoding of an Ed25519 key, without its 32 bytes (RFC 8410, section 10.3).
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
@@ -27,6 +30,9 @@ pub struct HubArgs {
     /// Connection string of the Event Hubs-compatible endpoint, for consumers [default: from --data-dir]
     #[arg(long, value_name = "STRING", env = EVENTS_VARIABLE, hide_env_values = true)]
     pub eventhub_connection_string: Option<String>,
+    /// Connection string of a policy with the permission GatewayConnect, for the protocol gateway
+    #[arg(long, value_name = "STRING", env = GATEWAY_VARIABLE, hide_env_values = true)]
+    pub gateway_connection_string: Option<String>,
     /// Port for mqtt-tcp
     #[arg(long, default_value_t = 1883, value_name = "PORT")]
     pub mqtt_port: u16,
@@ -39,12 +45,18 @@ pub struct HubArgs {
     /// Port for https, mqtt-ws, amqp-ws and the service API
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     pub https_port: u16,
+    /// Port for gateway
+    #[arg(long, default_value_t = GATEWAY_PORT, value_name = "PORT")]
+    pub gateway_port: u16,
 }
 
 pub struct Hub {
     args: HubArgs,
     fleet: Fleet,
+    /// The port is 0 if `--host` has none.
     hosts: Vec<SocketAddr>,
+    /// The protocol to which the ports of `hosts` belong.
+    protocol: Protocol,
     /// `None` if the plan needs no TLS.
     tls: Option<TlsTarget>,
 }
@@ -61,12 +73,13 @@ pub struct Credentials {
 impl Hub {
     pub fn new(args: &HubArgs, plan: &Plan, create: bool) -> anyhow::Result<Self> {
         let fleet = args.access.fleet(plan.first_device(plan.loads.len()))?;
+        let protocol = plan.loads[0].protocol;
         let mut hosts = Vec::new();
         for host in &args.access.host {
             let address = target::resolve(host, 0)?;
             ensure!(
-                address.port() == 0,
-                "--host {host} must not have a port; use --mqtts-port, --amqps-port and --https-port"
+                address.port() == 0 || plan.loads.iter().all(|load| load.protocol == protocol),
+                "--host {host} must not have a port if the loads have several protocols; use --mqtts-port, --amqps-port and --https-port"
             );
             hosts.push(address);
         }
@@ -81,7 +94,11 @@ impl Hub {
             needs_tls |= load.protocol != Protocol::MqttTcp || load.scenario.uses_service();
         }
         let tls = needs_tls.then(|| args.access.tls_target(&fleet)).transpose()?;
-        Ok(Self { args: args.clone(), fleet, hosts, tls })
+        let hub = Self { args: args.clone(), fleet, hosts, protocol, tls };
+        if plan.loads.iter().any(|load| load.protocol == Protocol::Gateway) {
+            hub.gateway()?;
+        }
+        Ok(hub)
     }
 
     pub fn name(&self) -> &str {
@@ -94,9 +111,14 @@ impl Hub {
             Protocol::Mqtt => self.args.mqtts_port,
             Protocol::Amqp => self.args.amqps_port,
             Protocol::MqttWs | Protocol::AmqpWs | Protocol::Https => self.args.https_port,
+            Protocol::Gateway => self.args.gateway_port,
         };
+        let addresses = self.hosts.iter().map(|host| {
+            let has_port = host.port() != 0 && protocol == self.protocol;
+            if has_port { *host } else { SocketAddr::new(host.ip(), port) }
+        });
         Target {
-            addresses: self.hosts.iter().map(|host| SocketAddr::new(host.ip(), port)).collect(),
+            addresses: addresses.collect(),
             tls: self.tls.clone().filter(|_| protocol != Protocol::MqttTcp),
             websocket: matches!(protocol, Protocol::MqttWs | Protocol::AmqpWs),
         }
@@ -108,6 +130,15 @@ impl Hub {
 
     pub fn service_token(&self) -> anyhow::Result<String> {
         Ok(self.fleet.registry_login(sas::expiry_from_now())?.1)
+    }
+
+    pub fn gateway(&self) -> anyhow::Result<GatewayLogin> {
+        let text = self.args.gateway_connection_string.as_deref();
+        let text =
+            text.with_context(|| format!("the protocol gateway requires {GATEWAY_VARIABLE}"))?;
+        let token =
+            target::policy_token("--gateway-connection-string", text, sas::expiry_from_now())?;
+        Ok(GatewayLogin { target: self.target(Protocol::Gateway), token })
     }
 
     /// Returns the name of the event hub, its audience, and a token for it.

@@ -1,8 +1,8 @@
 //! MQTT 3.1.1 packets, with the codec of rumqttc. The generator uses its own sockets, so that it can write many packets
 //! with one call.
 
-use bytes::BytesMut;
-use rumqttc::{Connect, Login, Packet};
+use bytes::{Buf as _, BytesMut};
+use rumqttc::{Connect, Login, Packet, Publish};
 
 pub use rumqttc::QoS as Qos;
 
@@ -38,23 +38,24 @@ pub fn read(input: &mut BytesMut) -> Result<Option<Packet>, MqttError> {
     }
 }
 
+/// Removes the first packet from `input` if it is a PUBACK (MQTT 3.1.1, 3.4), and returns its identifier. Much faster
+/// than [`read`].
+pub fn read_puback(input: &mut BytesMut) -> Option<u16> {
+    let [0x40, 2, high, low, ..] = input[..] else { return None };
+    input.advance(4);
+    Some(u16::from_be_bytes([high, low]))
+}
+
 /// Returns CONNECT with clean session and without a will. `keep_alive` is in seconds. An empty password is omitted.
 pub fn connect(client_id: &str, login: Option<&(String, String)>, keep_alive: u16) -> Connect {
     let login = login.map(|(name, password)| Login::new(name, password));
     Connect { keep_alive, login, ..Connect::new(client_id) }
 }
 
-/// An encoded PUBLISH.
-pub struct Publish {
-    pub bytes: BytesMut,
-    /// Offset of the packet identifier. `None` with QoS 0.
-    pub packet_id_at: Option<usize>,
-}
-
-/// Encodes PUBLISH. The packet identifier is 1; the caller overwrites it for each message.
-pub fn publish(topic: &str, payload: &[u8], qos: Qos) -> Result<Publish, MqttError> {
-    let packet = rumqttc::Publish { pkid: 1, ..rumqttc::Publish::new(topic, qos, payload) };
+/// Encodes the start of PUBLISH, which is followed by the packet identifier if `qos` is 1, and by `size` bytes.
+pub fn publish_header(topic: &str, qos: Qos, size: usize) -> Result<Vec<u8>, MqttError> {
+    let packet = Publish { pkid: 1, ..Publish::new(topic, qos, vec![0; size]) };
     let bytes = encode(&Packet::Publish(packet))?;
-    let packet_id_at = (qos == Qos::AtLeastOnce).then(|| bytes.len() - payload.len() - 2);
-    Ok(Publish { bytes, packet_id_at })
+    let id_bytes = if qos == Qos::AtMostOnce { 0 } else { 2 };
+    Ok(bytes[..bytes.len() - size - id_bytes].to_vec())
 }

@@ -11,6 +11,9 @@ use toml::{Table, Value};
 const SECONDS_MAX: u32 = 5_400;
 /// The start of a payload identifies the run and the message.
 pub const STAMP_BYTES: usize = 16;
+pub const TELEMETRY_TOPIC: &str = "devices/{id}/messages/events/";
+/// Unanswered requests that the gateway API accepts from a device (gateway.md).
+pub const GATEWAY_WINDOW_MAX: u16 = 64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
@@ -35,6 +38,7 @@ pub enum Protocol {
     Amqp,
     AmqpWs,
     Https,
+    Gateway,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
@@ -58,14 +62,19 @@ pub fn name_of(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
+impl Protocol {
+    pub fn is_mqtt(self) -> bool {
+        matches!(self, Self::Mqtt | Self::MqttWs | Self::MqttTcp)
+    }
+}
+
 impl Scenario {
-    /// The protocols that Azure IoT Hub offers for this scenario. The first one is the default.
+    /// The protocols that support this scenario. The first one is the default.
     fn protocols(self) -> &'static [Protocol] {
-        use Protocol::{Amqp, AmqpWs, Https, Mqtt, MqttTcp, MqttWs};
+        use Protocol::{Amqp, AmqpWs, Gateway, Https, Mqtt, MqttTcp, MqttWs};
         match self {
-            Self::Telemetry | Self::C2d | Self::Reconnect => {
-                &[Mqtt, MqttWs, MqttTcp, Amqp, AmqpWs, Https]
-            }
+            Self::Telemetry => &[Mqtt, MqttWs, MqttTcp, Amqp, AmqpWs, Https, Gateway],
+            Self::C2d | Self::Reconnect => &[Mqtt, MqttWs, MqttTcp, Amqp, AmqpWs, Https],
             Self::TwinRead | Self::TwinReported | Self::TwinDesired | Self::Methods => {
                 &[Mqtt, MqttWs, MqttTcp, Amqp, AmqpWs]
             }
@@ -108,6 +117,16 @@ pub struct Load {
     /// Seconds after the warm-up.
     pub start: Option<u32>,
     pub stop: Option<u32>,
+    /// The load ends after this number of operations, including those of the warm-up.
+    pub count: Option<u64>,
+    /// For telemetry over MQTT. With 0, a message has succeeded when it is written to the socket.
+    pub qos: u8,
+    /// For telemetry over MQTT. `{id}` is replaced with the id of the device.
+    pub topic: String,
+    /// Limits the first connections per second.
+    pub connect_rate: Option<f64>,
+    /// Whether a device connects again after an error.
+    pub reconnect: bool,
 }
 
 impl Load {
@@ -120,10 +139,11 @@ impl Load {
             table.entry("every").or_insert(5.into());
         }
         let is_open = table.contains_key("rate") || table.contains_key("every");
-        let window = match (scenario, protocol, is_open) {
+        let window: i64 = match (scenario, protocol, is_open) {
             (Scenario::Reconnect | Scenario::Consumers, ..) => 1,
             (_, Protocol::Https, true) => 4,
             (_, Protocol::Https, false) => 1,
+            (_, Protocol::Gateway, true) => GATEWAY_WINDOW_MAX.into(),
             (Scenario::Telemetry, _, true) => 1_024,
             (Scenario::Telemetry, _, false) | (_, _, true) => 16,
             (_, _, false) => 1,
@@ -132,7 +152,7 @@ impl Load {
         if table.get("auth").and_then(Value::as_str) == Some("x509") {
             name.push_str(" x509");
         }
-        let defaults: [(&str, Value); 7] = [
+        let defaults: [(&str, Value); 10] = [
             ("name", name.into()),
             ("protocol", name_of(protocol).into()),
             ("auth", "sas".into()),
@@ -140,6 +160,9 @@ impl Load {
             ("window", window.into()),
             ("size", (scenario.sizes().0 as i64).into()),
             ("settle", "complete".into()),
+            ("qos", 1.into()),
+            ("topic", TELEMETRY_TOPIC.into()),
+            ("reconnect", true.into()),
         ];
         for (key, value) in defaults {
             table.entry(key).or_insert(value);
@@ -154,21 +177,36 @@ impl Load {
             bail!("protocol must be one of {} for this scenario", names.join(", "));
         }
         ensure!((1..=10_000_000).contains(&self.devices), "devices must be 1 to 10000000");
-        ensure!((1..=16_384).contains(&self.window), "window must be 1 to 16384");
+        ensure!((1..=65_535).contains(&self.window), "window must be 1 to 65535");
         let size_max = self.scenario.sizes().1;
         ensure!(self.size <= size_max, "size must be at most {size_max} bytes");
         ensure!(self.rate.is_none() || self.every.is_none(), "set either rate or every");
-        let rate = self.rate.unwrap_or(1.0);
-        ensure!((0.01..=1e7).contains(&rate), "rate must be 0.01 to 10000000 per second");
+        for (key, rate) in [("rate", self.rate), ("connect_rate", self.connect_rate)] {
+            let is_valid = rate.is_none_or(|rate| (0.01..=1e7).contains(&rate));
+            ensure!(is_valid, "{key} must be 0.01 to 10000000 per second");
+        }
         let every = self.every.unwrap_or(1.0);
         ensure!((0.01..=3_600.0).contains(&every), "every must be 0.01 to 3600 seconds");
         let stop = self.stop.unwrap_or(duration);
         ensure!(stop <= duration, "stop must be at most the duration of {duration} seconds");
         ensure!(self.start.unwrap_or(0) < stop, "start must be less than {stop} seconds");
-        let is_mqtt =
-            matches!(self.protocol, Protocol::Mqtt | Protocol::MqttWs | Protocol::MqttTcp);
+        ensure!(self.count != Some(0), "count must be at least 1");
+        ensure!(self.qos <= 1, "qos must be 0 or 1");
         ensure!(
-            !is_mqtt || self.settle == Settlement::Complete,
+            (self.scenario == Scenario::Telemetry && self.protocol.is_mqtt())
+                || (self.qos == 1 && self.topic == TELEMETRY_TOPIC),
+            "qos and topic require telemetry over MQTT"
+        );
+        ensure!(
+            self.topic.len() <= 4_096 && !self.topic.contains(['#', '+']),
+            "topic must be a topic name: at most 4096 bytes, no wildcards"
+        );
+        ensure!(
+            self.auth == Auth::Sas || self.protocol != Protocol::Gateway,
+            "auth must be sas for the protocol gateway"
+        );
+        ensure!(
+            !self.protocol.is_mqtt() || self.settle == Settlement::Complete,
             "MQTT can only complete messages; use amqp or https to reject or abandon them"
         );
         ensure!(
@@ -179,8 +217,14 @@ impl Load {
             let is_paced = self.rate.or(self.every).is_some() || self.start.or(self.stop).is_some();
             ensure!(!is_paced, "consumers read all events; remove rate, every, start and stop");
             ensure!(self.auth == Auth::Sas, "auth must be sas for consumers");
+            ensure!(!self.can_end_early(), "consumers read all events; remove count and reconnect");
         }
         Ok(())
+    }
+
+    /// Whether the devices can end before the duration has passed.
+    pub fn can_end_early(&self) -> bool {
+        self.count.is_some() || !self.reconnect
     }
 
     /// The number of operations that are scheduled per second. `None` in a closed loop.
@@ -200,6 +244,9 @@ impl fmt::Display for Load {
         if self.scenario.sizes().0 > 0 {
             write!(out, ", {} bytes", self.size)?;
         }
+        if self.qos == 0 {
+            write!(out, ", QoS 0")?;
+        }
         match (self.rate, self.every) {
             (Some(rate), _) => write!(out, ", {rate} per second"),
             (_, Some(every)) => write!(out, ", all at once every {every} s"),
@@ -216,6 +263,8 @@ pub struct Plan {
     pub warmup: u32,
     pub duration: u32,
     pub timeout: u32,
+    /// Limits the seconds for which the last operations can continue after the end of all loads.
+    pub drain: Option<u32>,
     pub loads: Vec<Load>,
 }
 
@@ -277,6 +326,7 @@ pub struct ScenarioFile {
     pub warmup: Option<u32>,
     pub duration: Option<u32>,
     pub timeout: Option<u32>,
+    pub drain: Option<u32>,
     pub load: Vec<Table>,
     pub command: Vec<Command>,
 }
@@ -307,6 +357,7 @@ impl ScenarioFile {
             warmup: self.warmup.unwrap_or(2),
             duration: self.duration.unwrap_or(10),
             timeout: self.timeout.unwrap_or(10),
+            drain: self.drain,
             loads,
         };
         plan.check()?;

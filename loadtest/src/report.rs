@@ -31,11 +31,6 @@ impl Latencies {
         }
     }
 
-    pub fn merge(&mut self, other: &Self) {
-        // Cannot fail, because both have the same bounds.
-        let _ = self.0.add(&other.0);
-    }
-
     /// Returns the values and their counts, so that they can be sent to another process.
     pub fn pairs(&self) -> Vec<(u64, u64)> {
         self.0.iter_recorded().map(|at| (at.value_iterated_to(), at.count_at_value())).collect()
@@ -136,7 +131,7 @@ pub struct ProcessReport {
     pub cpu_seconds_per_million: Option<f64>,
     pub rss_before: u64,
     pub rss_after: u64,
-    /// Measured several times per second.
+    /// Measured at least once per second.
     pub rss_peak: u64,
 }
 
@@ -172,7 +167,7 @@ impl ProcessReport {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct D2cReport {
     pub scenario: &'static str,
     /// Addresses and transport.
@@ -185,7 +180,7 @@ pub struct D2cReport {
     /// Payload size in bytes.
     pub size: usize,
     /// Unacknowledged messages per device.
-    pub window: u16,
+    pub window: usize,
     /// Messages per second; `None` in a closed loop.
     pub rate: Option<f64>,
     pub warmup_seconds: f64,

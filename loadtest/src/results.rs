@@ -50,6 +50,8 @@ pub struct LoadResult {
     pub unsent: u64,
     /// Successful operations that ended while the load was active and measured.
     pub per_second: f64,
+    /// The time to which `per_second` refers. With `count`, it ends at the last success.
+    pub seconds: f64,
     pub latency_ms: Option<LatencySummary>,
     /// Pairs of a percentile and its latency.
     pub percentiles_ms: Vec<(f64, f64)>,
@@ -93,6 +95,8 @@ pub struct HubUsage {
     pub cpu_seconds: f64,
     /// Per million of [`Run::operations`]. `None` if readings are missing or too coarse.
     pub cpu_seconds_per_million: Option<f64>,
+    /// Resident memory at the end of the warm-up.
+    pub rss_before: u64,
     pub rss_peak: u64,
     pub written_bytes: Option<u64>,
     /// False if a process ended or did not answer.
@@ -150,6 +154,7 @@ impl LoadResult {
             unanswered: 0,
             unsent: 0,
             per_second: 0.0,
+            seconds: 0.0,
             latency_ms: None,
             percentiles_ms: Vec::new(),
             errors: Errors::default(),

@@ -118,7 +118,8 @@ impl TargetArgs {
         Ok(Target { addresses, tls, websocket: self.ws })
     }
 
-    fn port(&self) -> u16 {
+    /// The port for addresses without a port.
+    pub fn port(&self) -> u16 {
         self.port.unwrap_or(match (self.ws, self.tls) {
             (true, _) => 443,
             (false, true) => 8883,

@@ -1,7 +1,6 @@
 //! A timer with a resolution below one millisecond, which tokio's timers do not have.
 
 use std::io;
-use std::mem::size_of;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
 use std::time::Duration;
 
@@ -25,21 +24,11 @@ impl Timer {
         Ok(Self(unsafe { AsyncFd::register(timer) }?))
     }
 
-    /// Returns a timer that expires after each `period`.
-    pub fn periodic(period: Duration) -> io::Result<Self> {
-        let timer = Self::new()?;
-        timer.set(period, period)?;
-        Ok(timer)
-    }
-
+    /// Not cancel safe: the next call could return early.
     pub async fn sleep(&mut self, time: Duration) -> io::Result<()> {
         // Zero would stop the timer.
-        self.set(time.max(Duration::from_nanos(1)), Duration::ZERO)?;
-        self.tick().await
-    }
-
-    fn set(&self, first: Duration, period: Duration) -> io::Result<()> {
-        let [it_value, it_interval] = [first, period].map(|time| libc::timespec {
+        let first = time.max(Duration::from_nanos(1));
+        let [it_value, it_interval] = [first, Duration::ZERO].map(|time| libc::timespec {
             tv_sec: libc::time_t::try_from(time.as_secs()).unwrap_or(libc::time_t::MAX),
             tv_nsec: time.subsec_nanos().into(),
         });
@@ -49,26 +38,8 @@ impl Timer {
         if unsafe { libc::timerfd_settime(raw, 0, &setting, std::ptr::null_mut()) } != 0 {
             return Err(io::Error::last_os_error());
         }
+        // The next setting resets the count of expirations, so no system call has to read it.
+        self.0.readable().await?.clear_ready();
         Ok(())
-    }
-
-    /// Waits for the next expiration. Several missed expirations count as one.
-    pub async fn tick(&mut self) -> io::Result<()> {
-        loop {
-            let mut ready = self.0.readable().await?;
-            let mut expirations = 0u64;
-            let read = ready.try_io(|timer| {
-                let at = (&raw mut expirations).cast();
-                // SAFETY: `at` is valid for writes of eight bytes, and a timerfd returns eight bytes.
-                let read = unsafe { libc::read(timer.as_raw_fd(), at, size_of::<u64>()) };
-                if read < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
-            });
-            // An error means that the timer has not expired yet.
-            if let Ok(result) = read {
-                // One read consumes all expirations. This avoids another system call that would find none.
-                ready.clear_ready();
-                return result;
-            }
-        }
     }
 }

@@ -1,8 +1,10 @@
-//! Runs the scenarios `d2c` and `connect` against the scenario `sink`. Checks only results that do not depend on time.
+//! Runs the scenarios `d2c`, `run` and `connect` against the scenario `sink`. Checks only results that do not depend on time.
 
 #![allow(clippy::unwrap_used)] // clippy does not recognize helper functions of tests
 
-use std::io::{BufRead as _, BufReader};
+use std::collections::HashSet;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Output, Stdio};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_ironhub-loadtest");
@@ -79,6 +81,109 @@ fn counts_large_messages_and_messages_with_qos_0() {
     assert_eq!(report["acked"], 50, "{report}");
     let report = sink.report("d2c --devices 3 --messages 5000 --qos 0 --duration 300");
     assert_eq!((&report["acked"], &report["qos"]), (&5_000.into(), &0.into()), "{report}");
+    assert!(report["latency_ms"].is_null(), "{report}");
+}
+
+#[test]
+fn run_sends_with_qos_0() {
+    let sink = Sink::start();
+    let words = "run telemetry --protocol mqtt-tcp --qos 0 --rate 500 --warmup 0 --duration 1 --timeout 300";
+    let output = Command::new(PROGRAM)
+        .args(words.split_whitespace())
+        .args(["--no-auth", "--json", "--mqtt-port", &sink.port])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let results: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(results["runs"][0]["loads"][0]["succeeded"], 500, "{results}");
+}
+
+/// Runs `d2c` with one device against a broker that the test plays.
+fn start_device(words: &str) -> (Child, TcpListener) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let child = Command::new(PROGRAM)
+        .args("d2c --no-auth --json --devices 1 --topic t".split_whitespace())
+        .args(["--host", &listener.local_addr().unwrap().to_string()])
+        .args(words.split_whitespace())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    (child, listener)
+}
+
+/// Accepts the login of the device, reads `count` messages of one byte, and acknowledges those at the positions `answers`.
+fn serve_device(listener: &TcpListener, count: usize, answers: &[usize]) -> TcpStream {
+    let mut stream = listener.accept().unwrap().0;
+    let mut header = [0; 2];
+    stream.read_exact(&mut header).unwrap();
+    stream.read_exact(&mut vec![0; header[1].into()]).unwrap();
+    stream.write_all(&[0x20, 2, 0, 0]).unwrap();
+    let mut messages = vec![[0; 8]; count];
+    stream.read_exact(messages.as_flattened_mut()).unwrap();
+    for message in answers.iter().map(|position| messages[*position]) {
+        stream.write_all(&[0x40, 2, message[5], message[6]]).unwrap();
+    }
+    stream
+}
+
+/// Returns the report of a run that must fail.
+fn failure_report(child: Child) -> serde_json::Value {
+    let output = child.wait_with_output().unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    // Scripts read this pipe only after the run, so lines of progress would block a long one.
+    assert!(output.stderr.is_empty(), "{output:?}");
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+#[test]
+fn counts_the_messages_of_a_lost_connection_and_reconnects_on_request() {
+    for (words, acked) in [("", 1), ("--reconnect", 2)] {
+        let (child, listener) =
+            start_device(&format!("--size 1 --messages 4 --window 2 --duration 300 {words}"));
+        let mut stream = serve_device(&listener, 2, &[1]);
+        stream.read_exact(&mut [0; 8]).unwrap();
+        drop(stream);
+        let _second = (acked == 2).then(|| serve_device(&listener, 1, &[0]));
+        let report = failure_report(child);
+        let errors = serde_json::json!({
+            "connection: closed by the broker": 1,
+            "message sent and not acknowledged": 2,
+        });
+        assert_eq!((&report["acked"], &report["errors"]), (&acked.into(), &errors), "{report}");
+    }
+}
+
+#[test]
+fn payloads_repeat_no_word() {
+    let (child, listener) = start_device("--messages 3 --duration 300 --size 5000");
+    let mut stream = serve_device(&listener, 0, &[]);
+    let mut messages = [[0; 5008]; 3];
+    stream.read_exact(messages.as_flattened_mut()).unwrap();
+    drop(stream);
+    // Each message begins with the header of PUBLISH, the id of the run, and its time.
+    let words: HashSet<_> = messages.iter().flat_map(|message| message[24..].chunks(8)).collect();
+    assert_eq!(words.len(), 3 * (5000 - 16) / 8);
+    failure_report(child);
+}
+
+#[test]
+fn a_second_acknowledgement_is_an_error() {
+    let (child, listener) = start_device("--size 1 --messages 2 --duration 300");
+    let _stream = serve_device(&listener, 2, &[0, 0]);
+    let report = failure_report(child);
+    assert_eq!(report["acked"], 1, "{report}");
+    let kind = "connection: acknowledgement of a message that is not in flight";
+    assert_eq!(report["errors"][kind], 1, "{report}");
+}
+
+#[test]
+fn a_silent_broker_leaves_messages_unacknowledged_and_unsent() {
+    let (child, listener) = start_device("--size 1 --rate 20 --window 3 --warmup 0 --duration 1");
+    let _stream = serve_device(&listener, 3, &[]);
+    let report = failure_report(child);
+    let errors = serde_json::json!({ "message sent and not acknowledged": 3 });
+    assert_eq!((&report["unsent"], &report["errors"]), (&17.into(), &errors), "{report}");
     assert!(report["latency_ms"].is_null(), "{report}");
 }
 

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::ensure;
-
-use crate::engine::{Sample, Tally};
+use crate::engine::{SECOND, Sample, Tally};
 use crate::plan::{Plan, Scenario};
 use crate::report::{Errors, Latencies, LatencySummary, group_digits};
 use crate::results::{Generator, LoadPoint, LoadResult, count_operations, number};
@@ -20,12 +18,26 @@ const LAG_PART_MAX: f64 = 0.25;
 const LAG_MIN_MS: f64 = 1.0;
 const PERCENTILES: [f64; 11] = [0.0, 25.0, 50.0, 75.0, 90.0, 95.0, 99.0, 99.5, 99.9, 99.95, 99.99];
 
+/// No device of a load could connect.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "load \"{load}\": no device could connect: {}\nCheck --host and the ports. Use --create if the devices are not \
+     registered.",
+    errors.text()
+)]
+pub struct NoConnection {
+    load: String,
+    pub errors: Errors,
+}
+
 pub struct Merger<'a> {
     plan: &'a Plan,
     shares: usize,
     /// The samples of seconds that some threads have not reported yet.
     pending: BTreeMap<u32, Vec<Sample>>,
     loads: Vec<(LoadResult, Latencies)>,
+    /// For each load, the time of its last successful operation.
+    last_completions: Vec<u64>,
     lag: Latencies,
     /// For each merged second: the share, the CPU time and the wait time of each thread.
     times: Vec<Vec<(usize, f64, f64)>>,
@@ -40,6 +52,7 @@ impl<'a> Merger<'a> {
             shares,
             pending,
             loads: loads.collect(),
+            last_completions: vec![0; plan.loads.len()],
             lag: Latencies::new(),
             times: Vec::new(),
         }
@@ -52,17 +65,10 @@ impl<'a> Merger<'a> {
         }
     }
 
-    pub fn check_connections(&self) -> anyhow::Result<()> {
-        for (LoadResult { load, connected, errors, .. }, _) in &self.loads {
-            ensure!(
-                *connected > 0,
-                "load \"{}\": no device could connect: {}\nCheck --host and the ports. Use --create if the devices \
-                 are not registered.",
-                load.name,
-                errors.text()
-            );
-        }
-        Ok(())
+    pub fn check_connections(&self) -> Result<(), NoConnection> {
+        let failed = self.loads.iter().find(|(result, _)| result.connected == 0);
+        let Some((LoadResult { load, errors, .. }, _)) = failed else { return Ok(()) };
+        Err(NoConnection { load: load.name.clone(), errors: errors.clone() })
     }
 
     /// The number of seconds that all threads have reported.
@@ -100,6 +106,8 @@ impl<'a> Merger<'a> {
                 result.unanswered += tally.unanswered;
                 result.unsent += tally.unsent;
                 point.completed += tally.completed;
+                self.last_completions[number] =
+                    tally.last_completion.max(self.last_completions[number]);
                 point.errors += tally.errors.total();
                 result.errors.merge(tally.errors);
                 total.add_pairs(&tally.latencies);
@@ -168,13 +176,14 @@ impl<'a> Merger<'a> {
             self.merge(second, samples);
         }
         let mut results = Vec::new();
-        for (result, latencies) in &self.loads {
+        for ((result, latencies), last) in self.loads.iter().zip(&self.last_completions) {
             let mut result = result.clone();
             let missing = if is_complete { self.missing_events(&result) } else { 0 };
             result.unanswered += missing;
             result.errors.add("event not received in time".to_owned(), missing);
             let active = self.plan.active_seconds(&result.load);
-            let seconds = active.start.max(self.plan.warmup) as usize..active.end.min(end) as usize;
+            let start = active.start.max(self.plan.warmup);
+            let seconds = start as usize..active.end.min(end) as usize;
             let mut points = result.timeline.get(seconds).unwrap_or_default();
             if result.load.scenario == Scenario::Consumers && !self.plan.has(Scenario::Telemetry) {
                 // The stored events may have ended early.
@@ -182,7 +191,12 @@ impl<'a> Merger<'a> {
                 points = &points[..last.map_or(0, |last| last + 1)];
             }
             let completed: u64 = points.iter().map(|point| point.completed).sum();
-            result.per_second = completed as f64 / points.len().max(1) as f64;
+            result.seconds = points.len() as f64;
+            if result.load.count.is_some() && completed > 0 {
+                let until_last = *last as f64 / SECOND as f64 - f64::from(start);
+                result.seconds = result.seconds.min(until_last);
+            }
+            result.per_second = completed as f64 / result.seconds.max(1e-9);
             result.latency_ms = latencies.summary();
             if result.latency_ms.is_some() {
                 let percentiles = PERCENTILES

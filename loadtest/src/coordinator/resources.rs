@@ -62,13 +62,16 @@ impl Monitor {
         let mut ticks = interval_at(epoch.into(), Duration::from_secs(1));
         loop {
             ticks.tick().await;
-            let all = self
-                .0
-                .iter()
-                .map(async |source| timeout(READ_TIMEOUT, source.read()).await.ok()?.ok());
-            let all = join_all(all).await;
+            let all = self.read().await;
             readings.borrow_mut().push(all);
         }
+    }
+
+    /// Returns the reading of each process.
+    pub async fn read(&self) -> Vec<Option<Reading>> {
+        let sources = self.0.iter();
+        join_all(sources.map(async |source| timeout(READ_TIMEOUT, source.read()).await.ok()?.ok()))
+            .await
     }
 }
 
@@ -139,12 +142,14 @@ pub fn summarize(readings: &Readings, run: &Run, is_from_metrics: bool) -> Optio
     }
     let measured = timeline.get(run.warmup_seconds as usize..).unwrap_or_default();
     let cpu_seconds: f64 = measured.iter().map(|point| point.cores).sum();
+    let first = readings.get(run.warmup_seconds as usize).into_iter().flatten().flatten();
     let operations = run.operations();
     let is_exact = !is_from_metrics || cpu_seconds >= METRICS_CPU_SECONDS_MIN * last.len() as f64;
     Some(HubUsage {
         cpu_seconds,
         cpu_seconds_per_million: (is_complete && is_exact && operations > 0)
             .then(|| cpu_seconds * 1e6 / operations as f64),
+        rss_before: first.map(|reading| reading.rss_bytes).sum(),
         rss_peak: measured.iter().map(|point| point.rss_bytes).max().unwrap_or(0),
         written_bytes: measured.iter().map(|point| point.written_bytes).sum(),
         is_complete,

@@ -2,7 +2,10 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{HashMap, HashSet};
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
@@ -10,11 +13,12 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Sleep, sleep, timeout};
 
-use super::recorder::Outcome;
+use super::recorder::{LOST, Outcome};
 use super::schedule::Schedule;
-use super::{SECOND, Worker, amqp, mqtt, operation};
+use super::window::{UnknownId, Window};
+use super::{SECOND, Worker, amqp, gateway, mqtt, operation};
 use crate::hub::Credentials;
 use crate::plan::{Load, Protocol, Scenario};
 use crate::service::Service;
@@ -35,11 +39,12 @@ pub struct Group {
     pub backend: Backend,
 }
 
-/// The client of the service that starts the operations.
+/// The client that the devices of a group share: the service that starts their operations, or their adapter.
 pub enum Backend {
     None,
     Https(Service),
     Amqp(Box<amqp::C2dSender>),
+    Gateway(gateway::Adapter),
 }
 
 impl Group {
@@ -51,6 +56,9 @@ impl Group {
                 Backend::Amqp(Box::new(sender.context("cannot connect the sender of messages")?))
             }
             scenario if scenario.uses_service() => Backend::Https(worker.hub.service()?),
+            _ if load.protocol == Protocol::Gateway => {
+                Backend::Gateway(gateway::Adapter::default())
+            }
             _ => Backend::None,
         };
         let schedule = Schedule::new(&worker.job.plan, &load);
@@ -64,11 +72,13 @@ pub enum Link {
     /// `None` if the device only receives.
     Amqp(Option<Box<amqp::SharedSender>>),
     Https(Service),
+    Gateway,
 }
 
 pub struct Connection {
     pub link: Link,
     /// Reads from the connection. Returns when it is lost, or when it was closed after [`Device::closing`].
+    /// For telemetry over MQTT and the gateway API, it also calls [`Device::publish`] whenever it is polled.
     pub driver: LocalBoxFuture<'static, anyhow::Result<()>>,
 }
 
@@ -91,8 +101,9 @@ pub struct Device {
     released: Cell<u64>,
     taken: Cell<u64>,
     is_finishing: Cell<bool>,
-    /// Signals a change of `released` or `is_finishing`.
+    /// Makes the task check its state and poll the driver.
     wakeup: Notify,
+    window: RefCell<Window>,
     last_key: Cell<u64>,
     /// Operations that wait for the driver.
     pending: RefCell<HashMap<u64, oneshot::Sender<anyhow::Result<()>>>>,
@@ -113,6 +124,7 @@ impl Device {
             taken: Cell::new(0),
             is_finishing: Cell::new(false),
             wakeup: Notify::new(),
+            window: RefCell::default(),
             last_key: Cell::new(worker.job.id),
             pending: RefCell::default(),
             abandoned: RefCell::default(),
@@ -131,13 +143,61 @@ impl Device {
     /// Makes one more operation due, or starts the closed loop.
     pub fn release(&self) {
         self.released.set(self.released.get() + 1);
-        self.wakeup.notify_one();
+        self.wake();
     }
 
     /// No more operations become due. The task ends after those that are due.
     pub fn finish(&self) {
         self.is_finishing.set(true);
+        self.wake();
+    }
+
+    pub fn wake(&self) {
         self.wakeup.notify_one();
+    }
+
+    /// Counts the operations that are left after the task has ended. Their latencies are unknown.
+    pub fn give_up(&self) {
+        let Group { worker, number, .. } = &*self.group;
+        let mut recorder = worker.recorder.borrow_mut();
+        let now = worker.now();
+        while self.window.borrow_mut().pop().is_some() {
+            recorder.record(*number, None, now, Outcome::Unanswered);
+        }
+        while self.next_due().is_some() {
+            self.taken.set(self.taken.get() + 1);
+            recorder.record(*number, None, now, Outcome::Unsent);
+        }
+    }
+
+    /// Calls `send` with the identifier and the due time of each message that is due and fits into the window, until it
+    /// returns false.
+    pub fn publish(&self, mut send: impl FnMut(u16, u64) -> bool) {
+        let mut window = self.window.borrow_mut();
+        let now = self.group.worker.now();
+        while window.has_room(self.group.load.window)
+            && let Some(due) = self.take(now)
+            && send(window.add(due, now), due)
+        {}
+        if window.is_empty() && self.is_done() {
+            self.wake();
+        }
+    }
+
+    /// Records the answer to a message of [`Self::publish`].
+    pub fn acknowledge(&self, id: u16, now: u64, outcome: Outcome) -> Result<(), UnknownId> {
+        if let Some(due) = self.window.borrow_mut().remove(id)? {
+            self.record(due, now, outcome);
+        }
+        Ok(())
+    }
+
+    /// Records all unanswered messages of [`Self::publish`].
+    pub fn end_messages(&self, outcome: impl Fn() -> Outcome) {
+        let now = self.group.worker.now();
+        while let Some(due) = self.window.borrow_mut().pop() {
+            self.record(due, now, outcome());
+        }
     }
 
     /// Returns a number that identifies an operation, also among those of earlier runs.
@@ -179,17 +239,21 @@ impl Device {
             }
             Protocol::Amqp | Protocol::AmqpWs => amqp::connect(self).boxed_local(),
             Protocol::Https => operation::connect_https(self).boxed_local(),
+            Protocol::Gateway => gateway::connect(self).boxed_local(),
         };
         let connection = timeout(self.group.worker.timeout(), connecting).await;
         connection.map_err(|_| anyhow!("connect: no answer in time"))?
     }
 
     pub async fn run(self: Rc<Self>, mut connection: Option<Connection>) {
-        let Group { worker, number, .. } = &*self.group;
+        let Group { worker, number, load, .. } = &*self.group;
         loop {
             let Some(open) = connection.take() else {
+                if !load.reconnect {
+                    return;
+                }
                 sleep(Duration::from_millis(rand::random_range(RECONNECT_DELAY_MS))).await;
-                self.expire();
+                self.expire(worker.now());
                 if self.is_done() {
                     return;
                 }
@@ -199,59 +263,70 @@ impl Device {
             };
             match self.serve(open).await {
                 End::Finished => return,
-                End::Lost(error) => worker.count_error(*number, &error.context("connection")),
+                End::Lost(error) => {
+                    self.end_messages(|| Outcome::Failure(LOST.to_owned()));
+                    worker.count_error(*number, &error.context("connection"));
+                }
                 End::Reconnect(due) => {
                     let start = Instant::now();
                     let attempt = self.connect().await.map(|open| connection = Some(open));
                     let is_late = attempt.is_err() && start.elapsed() >= worker.timeout();
-                    self.record(due, if is_late { Outcome::Unanswered } else { attempt.into() });
+                    let outcome = if is_late { Outcome::Unanswered } else { attempt.into() };
+                    self.record(due, worker.now(), outcome);
                 }
             }
         }
     }
 
     async fn serve(&self, Connection { link, mut driver }: Connection) -> End {
-        let load = &self.group.load;
+        let Group { worker, load, .. } = &*self.group;
+        let has_window =
+            load.scenario == Scenario::Telemetry && matches!(link, Link::Mqtt(_) | Link::Gateway);
+        // One timer for all messages, which is set again only when it expires.
+        let mut expiry = pin!(sleep(Duration::ZERO));
         let mut running = FuturesUnordered::new();
         loop {
-            while running.len() < load.window {
-                let Some(due) = self.take() else { break };
+            while !has_window && running.len() < load.window {
+                let Some(due) = self.take(worker.now()) else { break };
                 if load.scenario == Scenario::Reconnect {
                     return End::Reconnect(due);
                 }
                 running.push(self.perform(&link, due));
             }
-            if running.is_empty() && self.is_done() {
+            if running.is_empty() && self.window.borrow().is_empty() && self.is_done() {
                 self.closing.notify_one();
                 let _ = timeout(CLOSE_TIMEOUT, driver).await;
                 return End::Finished;
             }
-            // The driver is last, so that it writes the packets of all new operations together.
+            // The driver follows the operations, so that it writes their packets together.
             tokio::select! {
                 biased;
-                Some(()) = running.next() => {}
+                Some(()) = running.next(), if !has_window => {}
                 () = self.wakeup.notified() => {}
                 result = &mut driver => {
                     // Answers may have arrived together with the end.
                     while running.next().now_or_never().flatten().is_some() {}
-                    return End::Lost(result.err().unwrap_or_else(|| anyhow!("closed by the hub")));
+                    return End::Lost(result.err().unwrap_or_else(|| anyhow!("closed by the broker")));
                 }
+                () = self.wait_for_expiry(expiry.as_mut()) => expiry.set(sleep(self.expire_window())),
             }
         }
     }
 
     /// Runs an operation and records it. Dropping the future records a failure.
     fn perform(&self, link: &Link, due: u64) -> impl Future<Output = ()> {
+        let worker = &self.group.worker;
         let guard = scopeguard::guard((), move |()| {
-            self.record(due, Outcome::Failure("connection lost before the answer".to_owned()));
+            self.record(due, worker.now(), Outcome::Failure(LOST.to_owned()));
         });
         async move {
-            let result =
-                timeout(self.group.worker.timeout(), operation::run(self, link, due)).await;
+            // Boxed, because even an empty `FuturesUnordered` allocates the state of one operation.
+            let operation = Box::pin(operation::run(self, link, due));
+            let result = timeout(worker.timeout(), operation).await;
             scopeguard::ScopeGuard::into_inner(guard);
             let outcome = result.map_or(Outcome::Unanswered, Outcome::from);
             let has_failed = matches!(outcome, Outcome::Failure(_));
-            self.record(due, outcome);
+            self.record(due, worker.now(), outcome);
             if has_failed && self.group.schedule.is_closed_loop() {
                 sleep(FAILURE_DELAY).await;
             }
@@ -259,13 +334,13 @@ impl Device {
     }
 
     /// Returns the time of the next operation, if one is due.
-    fn take(&self) -> Option<u64> {
-        if self.group.schedule.is_closed_loop() {
-            let is_running = self.released.get() > 0 && !self.is_finishing.get();
-            return is_running.then(|| self.group.worker.now());
-        }
-        self.expire();
-        let due = self.next_due()?;
+    fn take(&self, now: u64) -> Option<u64> {
+        let due = if self.group.schedule.is_closed_loop() {
+            (self.released.get() > 0 && !self.is_done()).then_some(now)?
+        } else {
+            self.expire(now);
+            self.next_due()?
+        };
         self.taken.set(self.taken.get() + 1);
         Some(due)
     }
@@ -276,22 +351,43 @@ impl Device {
     }
 
     /// Gives up the operations that have waited for longer than the timeout.
-    fn expire(&self) {
-        let worker = &self.group.worker;
-        let limit = u64::from(worker.job.plan.timeout) * SECOND;
-        while let Some(due) = self.next_due().filter(|due| due + limit < worker.now()) {
+    fn expire(&self, now: u64) {
+        while let Some(due) = self.next_due().filter(|due| due + self.timeout() < now) {
             self.taken.set(self.taken.get() + 1);
-            self.record(due, Outcome::Unsent);
+            self.record(due, now, Outcome::Unsent);
         }
     }
 
-    fn is_done(&self) -> bool {
-        self.is_finishing.get() && self.next_due().is_none()
+    /// Never returns while the window is empty, so that an idle device is not woken again and again.
+    fn wait_for_expiry(&self, mut timer: Pin<&mut Sleep>) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            if self.window.borrow().is_empty() { Poll::Pending } else { timer.as_mut().poll(cx) }
+        })
     }
 
-    fn record(&self, due: u64, outcome: Outcome) {
+    /// Gives up the messages that had no answer within the timeout. Returns the time until the next one can expire.
+    fn expire_window(&self) -> Duration {
+        let mut window = self.window.borrow_mut();
+        let now = self.group.worker.now();
+        while let Some(due) = window.expire(now.saturating_sub(self.timeout())) {
+            self.record(due, now, Outcome::Unanswered);
+        }
+        Duration::from_nanos(window.oldest().unwrap_or(now) + self.timeout() - now)
+    }
+
+    /// Nanoseconds.
+    fn timeout(&self) -> u64 {
+        u64::from(self.group.worker.job.plan.timeout) * SECOND
+    }
+
+    fn is_done(&self) -> bool {
+        (self.is_finishing.get() && self.next_due().is_none())
+            || !self.group.schedule.includes(self.position, self.taken.get())
+    }
+
+    fn record(&self, due: u64, now: u64, outcome: Outcome) {
         let Group { worker, number, .. } = &*self.group;
-        worker.recorder.borrow_mut().record(*number, Some(due), worker.now(), outcome);
+        worker.recorder.borrow_mut().record(*number, Some(due), now, outcome);
     }
 }
 

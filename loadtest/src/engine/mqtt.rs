@@ -1,7 +1,9 @@
 //! A device over MQTT (device-protocols.md 2).
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
@@ -9,10 +11,10 @@ use bytes::BytesMut;
 use futures_util::FutureExt as _;
 use rumqttc::{Packet, PubAck, Publish, Subscribe, SubscribeReasonCode};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::Notify;
 
-use super::device::{Connection, Device, Link};
+use super::device::{Connection, Device, Group, Link};
 use super::operation;
+use super::recorder::Outcome;
 use crate::mqtt::{self, Qos};
 use crate::plan::Scenario;
 use crate::session::{self, io_kind};
@@ -21,21 +23,17 @@ use crate::session::{self, io_kind};
 const KEEP_ALIVE: u16 = 240;
 /// Minimum free space of the input buffer.
 const READ_BYTES: usize = 1024;
+/// No more telemetry is added to a write of this size, so that a large window needs no memory for its payloads.
+const WRITE_BYTES: usize = 32 * 1024;
 
-/// Packets that wait to be written.
+/// Packets that wait to be written. Nothing wakes the driver: only the task of the device adds packets, and it polls
+/// the driver afterwards.
 #[derive(Default)]
-pub struct Output {
-    bytes: RefCell<BytesMut>,
-    filled: Notify,
-}
+pub struct Output(RefCell<BytesMut>);
 
 impl Output {
     fn push(&self, packet: &Packet) -> anyhow::Result<()> {
-        let mut bytes = self.bytes.borrow_mut();
-        if bytes.is_empty() {
-            self.filled.notify_one();
-        }
-        Ok(mqtt::write(packet, &mut bytes)?)
+        Ok(mqtt::write(packet, &mut self.0.borrow_mut())?)
     }
 }
 
@@ -68,15 +66,6 @@ pub async fn connect(device: &Rc<Device>) -> anyhow::Result<Connection> {
         result = &mut driver => bail!("subscribe: {}", result.err().unwrap_or(anyhow!("closed"))),
     }
     Ok(Connection { link: Link::Mqtt(output), driver })
-}
-
-pub async fn send_telemetry(device: &Device, output: &Output, body: Vec<u8>) -> anyhow::Result<()> {
-    let pkid = (device.next_key() % u64::from(u16::MAX)) as u16 + 1;
-    let answer = device.expect_answer(pkid.into());
-    let topic = ["devices/", device.id(), "/messages/events/"].concat();
-    output
-        .push(&Packet::Publish(Publish { pkid, ..Publish::new(topic, Qos::AtLeastOnce, body) }))?;
-    answer.await
 }
 
 /// Reads the twin, or patches the reported properties.
@@ -112,28 +101,66 @@ async fn drive(
         output.push(&Packet::Disconnect)?;
         std::future::pending().await
     };
+    // The writer is last, because the others add packets.
     tokio::select! {
         biased;
-        result = write_all(writer, &output, device.group.worker.timeout()) => result.map_err(|error| anyhow!(io_kind(&error))),
         result = read_all(reader, &device, &output) => result,
         result = control => result,
+        result = write_all(writer, &device, &output) => result,
     }
 }
 
-/// Fails if a write takes longer than `limit`, because the packets of later operations would fill the memory.
 async fn write_all(
     mut writer: impl AsyncWrite + Unpin,
+    device: &Device,
     output: &Output,
-    limit: Duration,
-) -> std::io::Result<()> {
-    let mut bytes = BytesMut::new();
-    loop {
-        output.filled.notified().await;
-        std::mem::swap(&mut bytes, &mut *output.bytes.borrow_mut());
-        tokio::time::timeout(limit, writer.write_all(&bytes)).await??;
-        writer.flush().await?;
-        bytes.clear();
+) -> anyhow::Result<()> {
+    let Group { worker, load, .. } = &*device.group;
+    let mut header = None;
+    if load.scenario == Scenario::Telemetry {
+        let qos = if load.qos == 0 { Qos::AtMostOnce } else { Qos::AtLeastOnce };
+        let topic = load.topic.replace("{id}", device.id());
+        header = Some(mqtt::publish_header(&topic, qos, load.size)?);
     }
+    loop {
+        let collect = poll_fn(|_| {
+            let mut bytes = worker.write_buffer.borrow_mut();
+            let mut packets = output.0.borrow_mut();
+            bytes.extend_from_slice(&packets);
+            packets.clear();
+            if let Some(header) = &header {
+                append_telemetry(&mut bytes, device, header);
+            }
+            if bytes.is_empty() { Poll::Pending } else { Poll::Ready(std::mem::take(&mut *bytes)) }
+        });
+        let mut bytes = collect.await;
+        let write = async {
+            // Without a limit, the packets of later operations would fill the memory.
+            tokio::time::timeout(worker.timeout(), writer.write_all(&bytes)).await??;
+            writer.flush().await
+        };
+        write.await.map_err(|error| anyhow!(io_kind(&error)))?;
+        bytes.clear();
+        worker.write_buffer.replace(bytes);
+        if load.qos == 0 {
+            device.end_messages(|| Outcome::Success);
+        }
+    }
+}
+
+/// Appends the messages that are due. All of them start with `header`.
+fn append_telemetry(bytes: &mut Vec<u8>, device: &Device, header: &[u8]) {
+    let Group { worker, load, .. } = &*device.group;
+    device.publish(|id, due| {
+        bytes.extend_from_slice(header);
+        if load.qos > 0 {
+            bytes.extend_from_slice(&id.to_be_bytes());
+        }
+        let start = bytes.len();
+        bytes.resize(start + load.size, 0);
+        worker.fill_payload(&mut bytes[start..], due);
+        bytes.len() < WRITE_BYTES
+    });
 }
 
 async fn read_all(
@@ -147,9 +174,14 @@ async fn read_all(
         if reader.read_buf(&mut input).await.map_err(|error| anyhow!(io_kind(&error)))? == 0 {
             return Ok(());
         }
-        while let Some(packet) = mqtt::read(&mut input)? {
+        let now = device.group.worker.now();
+        while !input.is_empty() {
+            if let Some(id) = mqtt::read_puback(&mut input) {
+                device.acknowledge(id, now, Outcome::Success)?;
+                continue;
+            }
+            let Some(packet) = mqtt::read(&mut input)? else { break };
             match packet {
-                Packet::PubAck(PubAck { pkid }) => device.resolve(pkid.into(), Ok(())),
                 Packet::SubAck(answer) => {
                     ensure!(
                         !answer.return_codes.contains(&SubscribeReasonCode::Failure),

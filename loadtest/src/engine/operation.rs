@@ -7,7 +7,8 @@ use anyhow::{Context as _, bail, ensure};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::Response;
-use serde_json::{Value, json};
+use serde::Deserialize;
+use serde_json::json;
 
 use super::device::{Backend, Connection, Device, Group, Link};
 use super::{amqp, mqtt};
@@ -21,19 +22,30 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Each device overwrites this number of blobs in turn, so that long runs do not fill the disk.
 const BLOBS_PER_DEVICE: u64 = 16;
 
-/// Returns when the operation is complete.
-pub async fn run(device: &Device, link: &Link, due: u64) -> anyhow::Result<()> {
-    let Group { worker, load, .. } = &*device.group;
-    match (load.scenario, link) {
-        (Scenario::Telemetry, Link::Mqtt(output)) => {
-            mqtt::send_telemetry(device, output, worker.payload(load.size, due)).await
-        }
-        // Boxed, because the state of the other operations is many times larger.
-        _ => Box::pin(run_other(device, link, due)).await,
-    }
+/// The content of twin patches and method calls, as written by [`super::Worker::json`].
+#[derive(Deserialize)]
+struct Content {
+    load: u64,
 }
 
-async fn run_other(device: &Device, link: &Link, due: u64) -> anyhow::Result<()> {
+#[derive(Deserialize)]
+struct MethodResult {
+    payload: Content,
+}
+
+/// The permission to upload a file.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct UploadGrant {
+    correlation_id: String,
+    host_name: String,
+    container_name: String,
+    blob_name: String,
+    sas_token: String,
+}
+
+/// Returns when the operation is complete.
+pub async fn run(device: &Device, link: &Link, due: u64) -> anyhow::Result<()> {
     let Group { worker, load, backend, .. } = &*device.group;
     let key = device.next_key();
     let patch = (load.scenario == Scenario::TwinReported).then(|| worker.json(load.size, key));
@@ -63,9 +75,9 @@ async fn run_other(device: &Device, link: &Link, due: u64) -> anyhow::Result<()>
             let payload = worker.json(load.size, key);
             let body = format!(r#"{{"methodName":"echo","payload":{payload}}}"#);
             let path = format!("/twins/{}/methods", percent_encode(device.id()));
-            let answer: Value =
+            let answer: MethodResult =
                 serde_json::from_slice(call(service, "POST", &path, body).await?.body())?;
-            ensure!(answer["payload"]["load"] == key, "the answer belongs to another call");
+            ensure!(answer.payload.load == key, "the answer belongs to another call");
             Ok(())
         }
         (Scenario::C2d, _, Backend::Amqp(sender)) => {
@@ -90,8 +102,7 @@ async fn run_other(device: &Device, link: &Link, due: u64) -> anyhow::Result<()>
 
 /// Completes the operation that caused a notification about desired properties.
 pub fn receive_desired(device: &Device, patch: &[u8]) {
-    let patch: Value = serde_json::from_slice(patch).unwrap_or_default();
-    if let Some(key) = patch["load"].as_u64() {
+    if let Ok(Content { load: key }) = serde_json::from_slice(patch) {
         device.resolve(key, Ok(()));
     }
 }
@@ -145,19 +156,17 @@ async fn upload(device: &Device, client: &Service, key: u64) -> anyhow::Result<(
     let Group { worker, load, .. } = &*device.group;
     let body = json!({ "blobName": format!("load-{}.bin", key % BLOBS_PER_DEVICE) });
     let grant = call(client, "POST", &device_path(device, "files"), body.to_string()).await?;
-    let grant: Value = serde_json::from_slice(grant.body())?;
-    let [host, container, blob, token] = ["hostName", "containerName", "blobName", "sasToken"]
-        .map(|name| grant[name].as_str().unwrap_or_default());
-    let (host, prefix) = host.split_at(host.find('/').unwrap_or(host.len()));
-    let request =
-        http::Request::put(format!("{prefix}/{container}/{}{token}", percent_encode(blob)))
-            .header("host", host)
-            .header("x-ms-blob-type", "BlockBlob")
-            .body(worker.payload(load.size, key).into())?;
+    let UploadGrant { correlation_id, host_name, container_name, blob_name, sas_token } =
+        serde_json::from_slice(grant.body())?;
+    let (host, prefix) = host_name.split_at(host_name.find('/').unwrap_or(host_name.len()));
+    let blob = percent_encode(&blob_name);
+    let request = http::Request::put(format!("{prefix}/{container_name}/{blob}{sas_token}"))
+        .header("host", host)
+        .header("x-ms-blob-type", "BlockBlob")
+        .body(worker.payload(load.size, key).into())?;
     let response = client.client().send(request).await?;
     check(response).context("the hub's own storage (--upload-storage local)")?;
-    let body =
-        json!({ "correlationId": grant["correlationId"], "isSuccess": true, "statusCode": 201 });
+    let body = json!({ "correlationId": correlation_id, "isSuccess": true, "statusCode": 201 });
     call(client, "POST", &device_path(device, "files/notifications"), body.to_string()).await?;
     Ok(())
 }

@@ -10,6 +10,13 @@ use crate::plan::Plan;
 use crate::process;
 use crate::report::{Errors, Latencies};
 
+/// The kind of error for an operation whose connection was lost.
+pub const LOST: &str = "connection lost before the answer";
+/// The kind of error for [`Outcome::Unanswered`].
+pub const UNANSWERED: &str = "no answer in time";
+/// The kind of error for [`Outcome::Unsent`].
+pub const UNSENT: &str = "not sent in time";
+
 /// The end of an operation.
 pub enum Outcome {
     Success,
@@ -31,6 +38,8 @@ pub struct Tally {
     pub unsent: u64,
     /// Includes the warm-up.
     pub completed: u64,
+    /// The time at which the last of them was completed.
+    pub last_completion: u64,
     /// Includes the warm-up, and errors of connections.
     pub errors: Errors,
     /// Histograms, as returned by [`Latencies::pairs`].
@@ -101,13 +110,16 @@ impl Recorder {
         let (count, error) = match outcome {
             Outcome::Success => (&mut tally.succeeded, None),
             Outcome::Failure(kind) => (&mut tally.failed, Some(kind)),
-            Outcome::Unanswered => (&mut tally.unanswered, Some("no answer in time".to_owned())),
-            Outcome::Unsent => (&mut tally.unsent, Some("not sent in time".to_owned())),
+            Outcome::Unanswered => (&mut tally.unanswered, Some(UNANSWERED.to_owned())),
+            Outcome::Unsent => (&mut tally.unsent, Some(UNSENT.to_owned())),
         };
         *count += u64::from(is_measured);
         match error {
             Some(kind) => tally.errors.add(kind, 1),
-            None => tally.completed += 1,
+            None => {
+                tally.completed += 1;
+                tally.last_completion = now;
+            }
         }
     }
 

@@ -20,6 +20,9 @@ pub struct Schedule {
     until: u64,
     /// `None` in a closed loop.
     gaps: Option<Gaps>,
+    devices: u64,
+    /// The maximum number of operations of all devices.
+    count: u64,
 }
 
 /// Nanoseconds between the operations of one device, and between those of neighboring devices.
@@ -39,16 +42,23 @@ impl Schedule {
             (None, None) => None,
         };
         let from = u64::from(seconds.start) * SECOND;
-        Self { from, until: u64::from(seconds.end) * SECOND, gaps }
+        let until = u64::from(seconds.end) * SECOND;
+        let count = load.count.unwrap_or(u64::MAX);
+        Self { from, until, gaps, devices: load.devices as u64, count }
     }
 
     pub fn is_closed_loop(&self) -> bool {
         self.gaps.is_none()
     }
 
+    /// Whether operation `round` of the device at `position` is within the count of the load.
+    pub fn includes(&self, position: usize, round: u64) -> bool {
+        round * self.devices + (position as u64) < self.count
+    }
+
     /// Returns the time of operation `round` of the device at `position`. `None` in a closed loop, and after the end.
     pub fn due(&self, position: usize, round: u64) -> Option<u64> {
-        let gaps = self.gaps.as_ref()?;
+        let gaps = self.gaps.as_ref().filter(|_| self.includes(position, round))?;
         let offset = (round as f64 * gaps.round + position as f64 * gaps.device).round() as u64;
         Some(self.from + offset / RESOLUTION * RESOLUTION).filter(|due| *due < self.until)
     }
@@ -116,5 +126,10 @@ mod tests {
     fn bursts_are_due_at_once_between_start_and_stop() {
         let expected = [2, 2, 2, 3, 3, 3].map(|second| second * SECOND);
         assert_eq!(times("every = 1, start = 1, stop = 3"), expected);
+    }
+
+    #[test]
+    fn ends_after_the_count() {
+        assert_eq!(times("rate = 100, count = 7").len(), 7);
     }
 }

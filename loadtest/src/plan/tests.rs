@@ -17,6 +17,11 @@ fn errors_name_the_key_and_the_valid_values() {
         ("scenario = 'c2d', rate = nan", "rate must be"),
         ("scenario = 'c2d', start = 10", "start must be less than 10"),
         ("scenario = 'c2d', protocol = 'mqtt-tcp', auth = 'x509'", "x509 requires TLS"),
+        ("scenario = 'telemetry', protocol = 'amqp', qos = 0", "require telemetry over MQTT"),
+        ("scenario = 'telemetry', qos = 2", "qos must be 0 or 1"),
+        ("scenario = 'telemetry', connect_rate = 0", "connect_rate must be"),
+        ("scenario = 'c2d', protocol = 'gateway'", "protocol must be one of"),
+        ("scenario = 'consumers', count = 5", "remove count"),
         ("scenario = 'consumers', rate = 5", "consumers read all events"),
         ("scenario = 'c2d'}, {scenario = 'c2d'", "two loads are named \"c2d mqtt\""),
     ] {

@@ -52,7 +52,7 @@ fn merges_histograms_and_keeps_the_extremes() {
     first.add(1_000_000, 98);
     second.add(0, 1);
     second.add(u64::MAX, 1);
-    first.merge(&second);
+    first.add_pairs(&second.pairs());
     let found = first.summary().unwrap();
     assert_eq!(found.messages, 100);
     assert_eq!(found.p50, 1.0);

@@ -1,29 +1,19 @@
 //! Measures device-to-cloud telemetry: message rate, latency, and the CPU time and memory of the broker.
 //!
-//! The devices are distributed among worker threads. The main thread starts and stops them and measures the broker. A
-//! run has four phases: connect, warm up, measure, drain. Start reading at [`controller`], then [`publisher`].
+//! This is a short form of `run telemetry`: it builds a plan, and prints a shorter report, on which scripts rely.
 
-use std::sync::Arc;
-use std::time::Duration;
+use anyhow::ensure;
 
-use anyhow::{Context as _, ensure};
-use tokio::sync::watch;
-
-use self::controller::Counters;
-use self::pool::{Worker, WorkerPool};
-use self::worker::{Phase, WorkerConfig};
-use super::{ProcessMonitor, check_files};
-use crate::gateway_api::GatewayLogin;
-use crate::mqtt::Qos;
-use crate::report::D2cReport;
+use super::check_files;
+use crate::coordinator::{self, NoConnection, Setup};
+use crate::duration;
+use crate::engine::{LOST, UNANSWERED, UNSENT};
+use crate::hub::{GATEWAY_PORT, Hub, HubArgs};
+use crate::plan::{Auth, Load, Plan, Protocol, Scenario, Settlement, TELEMETRY_TOPIC};
+use crate::process::Usage;
+use crate::report::{D2cReport, Errors, ProcessReport};
+use crate::results::{HubUsage, Run};
 use crate::target::TargetArgs;
-use crate::{duration, registry};
-
-mod adapter;
-mod controller;
-mod pool;
-mod publisher;
-mod worker;
 
 /// Must be shorter than the lifetime of SAS tokens.
 const DURATION_SECONDS_MAX: u64 = 3_600;
@@ -33,6 +23,10 @@ const SIZE_BYTES_MAX: i64 = 262_144;
 const OPEN_LOOP_WINDOW: u16 = 1_024;
 /// Default number of unacknowledged messages per device in a closed loop.
 const CLOSED_LOOP_WINDOW: u16 = 16;
+/// The longest timeout of a plan, so that a message that waits for a failover is measured instead of given up.
+const TIMEOUT_SECONDS: u32 = 300;
+/// Time for the remaining messages at the end of a run.
+const DRAIN_SECONDS: u32 = 10;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -69,7 +63,7 @@ pub struct D2cArgs {
     #[arg(long, default_value_t = 443)]
     https_port: u16,
     /// Topic; {id} is replaced with the device id
-    #[arg(long, default_value = "devices/{id}/messages/events/")]
+    #[arg(long, default_value = TELEMETRY_TOPIC)]
     topic: String,
     /// QoS 1 counts acknowledged messages, QoS 0 counts messages written to the socket
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=1))]
@@ -84,11 +78,11 @@ pub struct D2cArgs {
     #[arg(long, value_name = "PER_SECOND", value_parser = rate)]
     rate: Option<f64>,
     /// Duration of the measurement
-    #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = duration::seconds::<u64>(1..=DURATION_SECONDS_MAX))]
-    duration: u64,
+    #[arg(long, default_value = "10s", value_name = "DURATION", value_parser = duration::seconds::<u32>(1..=DURATION_SECONDS_MAX))]
+    duration: u32,
     /// Duration of the warm-up before the measurement [default: 1s]
-    #[arg(long, conflicts_with = "messages", value_name = "DURATION", value_parser = duration::seconds::<u64>(0..=600))]
-    warmup: Option<u64>,
+    #[arg(long, conflicts_with = "messages", value_name = "DURATION", value_parser = duration::seconds::<u32>(0..=600))]
+    warmup: Option<u32>,
     /// Stop after this number of messages, or after --duration; disables the warm-up
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     messages: Option<u64>,
@@ -98,7 +92,7 @@ pub struct D2cArgs {
     /// Number of threads among which the devices are distributed
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=64))]
     threads: u16,
-    /// Reconnect every 0.5 seconds if the broker closes a connection
+    /// Connect again after about 0.5 seconds if a connection fails
     #[arg(long)]
     reconnect: bool,
     /// Process ids of the broker, separated by commas, to measure CPU time and memory
@@ -127,36 +121,79 @@ impl D2cArgs {
         })
     }
 
-    fn warmup_time(&self) -> Duration {
-        let default = if self.messages.is_some() { 0 } else { 1 };
-        Duration::from_secs(self.warmup.unwrap_or(default))
-    }
-
-    fn check(&self) -> anyhow::Result<()> {
+    pub fn plan(&self) -> anyhow::Result<Plan> {
         ensure!(
             self.target.access.no_auth || self.topic.contains("{id}"),
             "--topic must contain {{id}}, because devices may only publish to their own topics"
         );
-        ensure!(
-            self.topic.len() <= 4_096 && !self.topic.contains(['#', '+']),
-            "--topic must be a topic name: at most 4096 bytes, no wildcards"
-        );
-        if let Some(rate) = self.rate {
-            // Publishers send no PINGREQ, so each device must send messages more often than its keep-alive.
-            let gap = f64::from(self.devices) / rate;
-            ensure!(
-                gap <= 600.0,
-                "--rate is too low: each device would send one message every {gap:.0} s, at most 600 s are allowed"
-            );
-        }
         check_files(self.devices as usize, "run several generators with different --first")?;
-        Ok(())
+        let load = Load {
+            name: "d2c".to_owned(),
+            scenario: Scenario::Telemetry,
+            protocol: match (self.target.ws, self.target.tls) {
+                (true, _) => Protocol::MqttWs,
+                (false, true) => Protocol::Mqtt,
+                (false, false) => Protocol::MqttTcp,
+            },
+            auth: Auth::Sas,
+            devices: self.devices as usize,
+            rate: self.rate,
+            every: None,
+            window: self.window().into(),
+            size: self.size as usize,
+            settle: Settlement::Complete,
+            start: None,
+            stop: None,
+            count: self.messages,
+            qos: self.qos,
+            topic: self.topic.clone(),
+            connect_rate: self.connect_rate,
+            reconnect: self.reconnect,
+        };
+        let plan = Plan {
+            name: load.name.clone(),
+            warmup: self.warmup.unwrap_or(if self.messages.is_some() { 0 } else { 1 }),
+            duration: self.duration,
+            timeout: TIMEOUT_SECONDS,
+            drain: Some(DRAIN_SECONDS),
+            loads: vec![load],
+        };
+        plan.check()?;
+        Ok(plan)
+    }
+
+    pub fn setup(&self) -> Setup {
+        let port = self.target.port();
+        let mut access = self.target.access.clone();
+        // WebSockets and --create have one option in `run`, but two here.
+        for host in access.host.iter_mut().filter(|host| !host.contains(':')) {
+            *host = format!("{host}:{port}");
+        }
+        let hub = HubArgs {
+            access,
+            eventhub_connection_string: None,
+            gateway_connection_string: None,
+            mqtt_port: port,
+            mqtts_port: port,
+            amqps_port: port,
+            https_port: self.https_port,
+            gateway_port: GATEWAY_PORT,
+        };
+        Setup {
+            create: self.create,
+            threads: self.threads,
+            agents: Vec::new(),
+            pid: self.pid.clone(),
+            metrics: Vec::new(),
+            hub,
+            quiet: true,
+        }
     }
 }
 
 /// Returns true if there were no errors.
 pub async fn run(args: D2cArgs) -> anyhow::Result<bool> {
-    let report = measure(&args, None).await?;
+    let report = measure(&args.setup(), &args.plan()?).await?;
     if args.json {
         println!("{}", serde_json::to_string(&report)?);
     } else {
@@ -165,78 +202,61 @@ pub async fn run(args: D2cArgs) -> anyhow::Result<bool> {
     Ok(report.errors.total() == 0)
 }
 
-/// Sends telemetry over MQTT, or through the gateway API.
-pub async fn measure(
-    args: &D2cArgs,
-    gateway: Option<Arc<GatewayLogin>>,
-) -> anyhow::Result<D2cReport> {
-    args.check()?;
-    let devices = args.devices as usize;
-    let fleet = Arc::new(args.target.access.fleet(devices)?);
-    let target = Arc::new(args.target.target(&fleet)?);
-    let mut monitor = ProcessMonitor::new(&args.pid)?;
-    if args.create {
-        let service = args.target.service(&fleet, args.https_port)?;
-        registry::create(&service, &fleet, devices).await?;
-    }
-    let threads = usize::from(args.threads).min(devices);
-    let (control, phase) = watch::channel(Phase::Connect);
-    let mut workers = Vec::new();
-    for thread in 0..threads {
-        let config = WorkerConfig {
-            target: target.clone(),
-            gateway: gateway.clone(),
-            fleet: fleet.clone(),
-            devices: (thread..devices).step_by(threads).collect(),
-            total_devices: devices,
-            topic: args.topic.clone(),
-            size: args.size as usize,
-            qos: if args.qos == 0 { Qos::AtMostOnce } else { Qos::AtLeastOnce },
-            window: args.window(),
-            rate: args.rate,
-            messages: args.messages,
-            connect_rate: args.connect_rate,
-            reconnect: args.reconnect,
-            counters: Arc::new(Counters::default()),
-        };
-        let counters = config.counters.clone();
-        let phase = phase.clone();
-        let handle = std::thread::Builder::new()
-            .name(format!("devices-{thread}"))
-            .spawn(move || worker::run(config, phase))
-            .context("cannot start a thread")?;
-        workers.push(Worker { handle, counters });
-    }
-    let pool = WorkerPool { workers, control };
-    let measured = pool.run(args, &mut monitor).await?;
-    let connected = pool.connected_count();
-    let (latencies, errors, unsent, last_ack) = pool.join().await?;
-    let seconds = match (args.messages, measured.interrupted) {
-        // With --messages, the run ended at the last acknowledgement, which the main thread noticed later.
-        (Some(_), false) if last_ack > 0 => Duration::from_nanos(last_ack).as_secs_f64(),
-        _ => measured.seconds,
-    };
-    let processes =
-        measured.usage.map(|(before, after)| monitor.report(before, after, measured.acked));
-    Ok(D2cReport {
+/// Runs a plan of [`D2cArgs::plan`].
+pub async fn measure(setup: &Setup, plan: &Plan) -> anyhow::Result<D2cReport> {
+    let load = &plan.loads[0];
+    let target = Hub::new(&setup.hub, plan, false)?.target(load.protocol);
+    let mut report = D2cReport {
         scenario: "d2c",
-        target: gateway.map_or_else(|| target.to_string(), |gateway| gateway.to_string()),
-        devices,
-        connected,
-        qos: args.qos,
-        size: args.size as usize,
-        window: args.window(),
-        rate: args.rate,
-        warmup_seconds: args.warmup_time().as_secs_f64(),
-        measured_seconds: seconds,
-        acked: measured.acked,
-        acked_per_second: if seconds > 0.0 { measured.acked as f64 / seconds } else { 0.0 },
-        latency_ms: if args.qos == 0 { None } else { latencies.summary() },
-        unsent,
-        errors,
-        processes,
-        generator_cpu_seconds: measured.own_cpu_seconds,
-    })
+        target: match load.protocol {
+            Protocol::Gateway => format!("{} (gateway API)", target.address(0)),
+            _ => target.to_string(),
+        },
+        devices: load.devices,
+        qos: load.qos,
+        size: load.size,
+        window: load.window,
+        rate: load.rate,
+        warmup_seconds: plan.warmup.into(),
+        ..D2cReport::default()
+    };
+    match coordinator::measure(setup, plan, &[]).await {
+        Ok(Run { failure: Some(failure), .. }) => anyhow::bail!(failure),
+        Ok(run) => add_results(&mut report, &run, &setup.pid),
+        Err(error) => report.errors = error.downcast::<NoConnection>()?.errors,
+    }
+    Ok(report)
+}
+
+fn add_results(report: &mut D2cReport, run: &Run, pids: &[u32]) {
+    let result = &run.loads[0];
+    report.connected = result.connected;
+    report.measured_seconds = result.seconds;
+    report.acked = run.operations();
+    report.acked_per_second = result.per_second;
+    report.latency_ms = result.latency_ms.clone().filter(|_| report.qos > 0);
+    (report.errors, report.unsent) = separate_unsent(&result.errors);
+    report.processes = run.hub.as_ref().filter(|hub| hub.is_complete).map(|hub| {
+        let HubUsage { cpu_seconds, rss_before, rss_peak, .. } = *hub;
+        let before = Usage { cpu_seconds: 0.0, rss_bytes: rss_before };
+        let rss_bytes = hub.timeline.last().map_or(rss_before, |point| point.rss_bytes);
+        ProcessReport::new(pids, before, Usage { cpu_seconds, rss_bytes }, rss_peak, report.acked)
+    });
+    report.generator_cpu_seconds = run.generator.cpu_seconds;
+}
+
+/// Returns the errors, and the number of unsent messages, which are no errors in this report.
+fn separate_unsent(all: &Errors) -> (Errors, u64) {
+    let mut errors = Errors::default();
+    let mut unsent = 0;
+    for (kind, count) in all.iter() {
+        match kind {
+            UNSENT => unsent = count,
+            LOST | UNANSWERED => errors.add("message sent and not acknowledged".to_owned(), count),
+            _ => errors.add(kind.to_owned(), count),
+        }
+    }
+    (errors, unsent)
 }
 
 #[cfg(test)]

@@ -1,19 +1,14 @@
 //! Compares the gateway API with MQTT: the same messages, sent in turn over both.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
 
 use anyhow::ensure;
 
 use super::compare::median;
 use super::d2c::{self, D2cArgs};
-use crate::gateway_api::GatewayLogin;
+use crate::hub::{GATEWAY_VARIABLE, Hub};
+use crate::plan::{GATEWAY_WINDOW_MAX, Protocol};
 use crate::report::{D2cReport, group_digits, row};
-use crate::sas;
-use crate::target::{self, TargetError};
-
-/// Unanswered requests that the hub accepts from a device (gateway.md).
-const WINDOW_MAX: u16 = 64;
 
 const EXAMPLES: &str = "\
 Example, with a hub that was started with --gateway-listen 127.0.0.1:7443:
@@ -32,7 +27,7 @@ pub struct GatewayArgs {
     #[arg(long, default_value = "127.0.0.1", value_name = "HOST[:PORT]")]
     gateway: String,
     /// Connection string of a policy with the permission GatewayConnect
-    #[arg(long, value_name = "STRING", env = "IRONHUB_GATEWAY", hide_env_values = true)]
+    #[arg(long, value_name = "STRING", env = GATEWAY_VARIABLE, hide_env_values = true)]
     gateway_connection_string: String,
     /// Number of measurements of each protocol
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=100))]
@@ -46,14 +41,24 @@ pub async fn run(args: GatewayArgs) -> anyhow::Result<bool> {
     let mut d2c = args.d2c;
     ensure!(!d2c.target.access.no_auth, "--no-auth cannot be used with the gateway API");
     d2c.target.tls = true;
-    d2c.window = Some(d2c.window().min(WINDOW_MAX));
-    let login = Arc::new(gateway_login(&d2c, &args.gateway, &args.gateway_connection_string)?);
+    d2c.window = Some(d2c.window().min(GATEWAY_WINDOW_MAX));
+    let mut mqtt_setup = d2c.setup();
+    let mqtt_plan = d2c.plan()?;
+    let mut gateway_setup = mqtt_setup.clone();
+    gateway_setup.create = false;
+    gateway_setup.hub.access.host = vec![args.gateway];
+    gateway_setup.hub.gateway_connection_string = Some(args.gateway_connection_string);
+    let mut gateway_plan = mqtt_plan.clone();
+    gateway_plan.loads[0].protocol = Protocol::Gateway;
+    // Finds mistakes in the options before the first round.
+    gateway_plan.check()?;
+    Hub::new(&gateway_setup.hub, &gateway_plan, false)?;
     let mut mqtt = Vec::new();
     let mut gateway = Vec::new();
     for _ in 0..args.rounds {
-        mqtt.push(d2c::measure(&d2c, None).await?);
-        d2c.create = false;
-        gateway.push(d2c::measure(&d2c, Some(login.clone())).await?);
+        mqtt.push(d2c::measure(&mqtt_setup, &mqtt_plan).await?);
+        mqtt_setup.create = false;
+        gateway.push(d2c::measure(&gateway_setup, &gateway_plan).await?);
     }
     if d2c.json {
         println!("{}", serde_json::json!({ "mqtt": mqtt, "gateway": gateway }));
@@ -61,18 +66,6 @@ pub async fn run(args: GatewayArgs) -> anyhow::Result<bool> {
         print!("{}", comparison(&mqtt, &gateway));
     }
     Ok(mqtt.iter().chain(&gateway).all(|report| report.errors.total() == 0))
-}
-
-fn gateway_login(
-    d2c: &D2cArgs,
-    host: &str,
-    connection_string: &str,
-) -> Result<GatewayLogin, TargetError> {
-    let address = target::resolve(host, 7443)?;
-    let tls = d2c.target.access.tls_target(&d2c.target.access.fleet(d2c.devices as usize)?)?;
-    let place = "--gateway-connection-string";
-    let token = target::policy_token(place, connection_string, sas::expiry_from_now())?;
-    Ok(GatewayLogin { address, tls, token })
 }
 
 /// Formats the medians of all rounds, and their ratios.

@@ -92,11 +92,6 @@ impl ProcessMonitor {
     }
 }
 
-/// The CPU time that this program has used.
-pub fn own_cpu_seconds() -> f64 {
-    process::usage(&[std::process::id()]).map_or(0.0, |usage| usage.cpu_seconds)
-}
-
 /// Exits at the next Ctrl-C. Call this after the first Ctrl-C, which the scenarios handle.
 pub async fn second_interrupt() -> std::convert::Infallible {
     let _ = tokio::signal::ctrl_c().await;

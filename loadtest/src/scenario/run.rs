@@ -98,12 +98,15 @@ pub struct LoadArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_fraction, conflicts_with = "rate")]
     every: Option<f64>,
     /// Unanswered operations per device [default: 16 for telemetry, otherwise 1; in an open loop 1024 and 16; over
-    /// https 1, and 4 in an open loop]
+    /// https 1, and 4 in an open loop; over gateway 64 in an open loop]
     #[arg(long, value_name = "N")]
     window: Option<u32>,
     /// Payload size in bytes [default: 256; 40 for twins, 65536 for uploads]
     #[arg(long, value_name = "BYTES")]
     size: Option<u32>,
+    /// QoS of telemetry over MQTT; with 0, a message has succeeded when it is written to the socket [default: 1]
+    #[arg(long)]
+    qos: Option<u8>,
     /// Settlement of cloud-to-device messages; MQTT can only complete [default: complete]
     #[arg(long)]
     settle: Option<Settlement>,

@@ -135,6 +135,15 @@ def test_each_scenario_runs_over_each_protocol_with_keys_and_certificates(hub, t
         events.close()
 
 
+@pytest.mark.parametrize("transport,qos", [("--tls", 0), ("--tls", 1), ("--ws", 1)])
+def test_d2c_counts_the_messages_that_the_hub_accepts(hub, transport, qos):
+    before = counters(hub)
+    load = [transport, "--qos", qos, "--devices", 7, "--messages", 100, "--duration", 300]
+    done = loadtest("d2c", "--json", *load, *access(hub, "d2c-"), "--create")
+    assert done.returncode == 0 and json.loads(done.stdout)["acked"] == 100, done
+    until(lambda: (counters(hub) - before)["telemetry"] == 100, lambda: f"100 in {counters(hub) - before}")
+
+
 def test_agents_share_the_load_and_refuse_strangers(hub, tmp_path):
     marker = tmp_path / "marker"
     file = scenario_file(

@@ -43,7 +43,7 @@ fn rejects_invalid_and_conflicting_options() {
 #[test]
 fn check_rejects_invalid_combinations_of_options() {
     let check = |line: &str, expected: &str| {
-        let found = parse(line).unwrap().check().err().map(|error| error.to_string());
+        let found = parse(line).unwrap().plan().err().map(|error| format!("{error:#}"));
         assert!(
             found.as_ref().is_none_or(|error| !expected.is_empty() && error.contains(expected))
                 && found.is_some() != expected.is_empty(),
@@ -54,7 +54,7 @@ fn check_rejects_invalid_combinations_of_options() {
     check("--no-auth --topic fixed", "");
     check("--topic fixed", "must contain {id}");
     check("--topic a/{id}/#", "no wildcards");
-    check("--devices 100 --rate 0.1", "one message every 1000 s");
+    check("--devices 100 --rate 0.1", "");
     check("--devices 1000000", "open files");
 }
 
@@ -64,5 +64,5 @@ fn parses_default_window_and_list_of_pids() {
     assert_eq!(parse("--rate 10").unwrap().window(), OPEN_LOOP_WINDOW);
     assert_eq!(parse("--rate 10 --window 3").unwrap().window(), 3);
     assert_eq!(parse("--pid 1,2 --pid 3").unwrap().pid, [1, 2, 3]);
-    assert_eq!(parse("--messages 5").unwrap().warmup_time(), Duration::ZERO);
+    assert_eq!(parse("--messages 5").unwrap().plan().unwrap().warmup, 0);
 }

@@ -1,0 +1,125 @@
+//! The unacknowledged telemetry of a device, for protocols that acknowledge messages by a number.
+//!
+//! Other operations are futures with their own timers. These would cost more than sending a message over MQTT.
+
+use std::collections::VecDeque;
+
+/// Identifiers are 1 to 65,535, like the packet identifiers of MQTT.
+const IDS: usize = u16::MAX as usize;
+
+#[derive(Clone, Copy)]
+struct Message {
+    due: u64,
+    sent: u64,
+}
+
+#[derive(Default)]
+pub struct Window {
+    /// In the order of their identifiers. `None` if a message was acknowledged before an older one.
+    messages: VecDeque<Option<Message>>,
+    /// The identifier of the oldest message, minus 1.
+    first: usize,
+    count: usize,
+    /// Messages that were given up, and can still be acknowledged.
+    expired: u64,
+}
+
+/// The broker has acknowledged a message twice, or one that was never sent.
+#[derive(Debug, PartialEq, thiserror::Error)]
+#[error("acknowledgement of a message that is not in flight")]
+pub struct UnknownId;
+
+impl Window {
+    pub fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
+    pub fn has_room(&self, size: usize) -> bool {
+        self.count < size && self.messages.len() < IDS
+    }
+
+    /// Returns the identifier of a new message. The window must have room.
+    pub fn add(&mut self, due: u64, sent: u64) -> u16 {
+        let id = (self.first + self.messages.len()) % IDS + 1;
+        self.messages.push_back(Some(Message { due, sent }));
+        self.count += 1;
+        id as u16
+    }
+
+    /// Removes an acknowledged message, and returns the time at which it was due. `None` if it was given up before.
+    pub fn remove(&mut self, id: u16) -> Result<Option<u64>, UnknownId> {
+        let position = usize::from(id).checked_sub(1).ok_or(UnknownId)?;
+        let due = self.take((position + IDS - self.first) % IDS);
+        if due.is_none() {
+            self.expired = self.expired.checked_sub(1).ok_or(UnknownId)?;
+        }
+        Ok(due)
+    }
+
+    /// Removes the oldest message, and returns the time at which it was due.
+    pub fn pop(&mut self) -> Option<u64> {
+        self.take(0)
+    }
+
+    /// Gives up the oldest message if it was sent before `limit`, and returns the time at which it was due.
+    pub fn expire(&mut self, limit: u64) -> Option<u64> {
+        self.oldest().filter(|sent| *sent < limit)?;
+        self.expired += 1;
+        self.pop()
+    }
+
+    /// The time at which the oldest message was sent.
+    pub fn oldest(&self) -> Option<u64> {
+        self.messages.front()?.map(|message| message.sent)
+    }
+
+    fn take(&mut self, position: usize) -> Option<u64> {
+        let message = self.messages.get_mut(position)?.take()?;
+        self.count -= 1;
+        while let Some(None) = self.messages.front() {
+            self.messages.pop_front();
+            self.first = (self.first + 1) % IDS;
+        }
+        Some(message.due)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepts_acknowledgements_in_any_order_but_only_once() {
+        let mut window = Window::default();
+        assert_eq!([10, 20, 30].map(|due| window.add(due, due)), [1, 2, 3]);
+        assert!(!window.has_room(3));
+        assert_eq!(window.remove(2), Ok(Some(20)));
+        assert_eq!([2, 0, 4].map(|id| window.remove(id).is_err()), [true; 3]);
+        assert!(window.has_room(3));
+        assert_eq!(window.add(40, 40), 4);
+        assert_eq!([1, 4, 3].map(|id| window.remove(id).unwrap()), [10, 40, 30].map(Some));
+        assert!(window.is_empty());
+    }
+
+    #[test]
+    fn ignores_the_late_acknowledgement_of_an_expired_message() {
+        let mut window = Window::default();
+        window.add(1, 10);
+        window.add(2, 20);
+        assert_eq!([window.expire(20), window.expire(20)], [Some(1), None]);
+        assert_eq!([window.remove(1), window.remove(1)], [Ok(None), Err(UnknownId)]);
+        assert_eq!(window.oldest(), Some(20));
+    }
+
+    #[test]
+    fn does_not_reuse_the_identifier_of_an_unacknowledged_message() {
+        let mut window = Window::default();
+        window.add(7, 7);
+        while window.has_room(2) {
+            let id = window.add(8, 8);
+            assert_eq!(window.remove(id), Ok(Some(8)));
+        }
+        assert_eq!(window.remove(1), Ok(Some(7)));
+        assert_eq!(window.add(9, 9), 1);
+    }
+}
