@@ -8,8 +8,7 @@ use clap::{Args, Subcommand};
 
 use super::confirmation::{Confirmation, devices};
 use super::connection::ConnectionArgs;
-use super::message::fields;
-use super::output::{list, print_json, println};
+use super::output::{escape, escape_optional, print_json, println};
 use super::{CommandError, table};
 pub(super) use send::parse_property;
 
@@ -88,12 +87,16 @@ pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
 async fn print_queue(args: &ListArgs) -> Result<(), CommandError> {
     let queue = args.connection.rest()?.list_c2d(&args.id).await?;
     if args.json {
-        return print_json(&queue["messages"]);
+        return print_json(&queue.messages);
     }
-    let rows = list(&queue, "messages").iter().map(|message| {
-        let [id, expiry, body] = fields(message, ["messageId", "expiryTime", "body"]);
-        let state = if message["isLocked"] == true { "delivered" } else { "waiting" };
-        vec![id, state.into(), message["deliveryCount"].to_string(), expiry, body]
+    let rows = queue.messages.iter().map(|message| {
+        vec![
+            escape_optional(&message.message_id),
+            if message.is_locked { "delivered" } else { "waiting" }.into(),
+            message.delivery_count.to_string(),
+            message.expiry_time.iso8601(),
+            escape(&message.body.text),
+        ]
     });
     table::print(&["MESSAGE ID", "STATE", "FAILED DELIVERIES", "EXPIRES", "BODY"], rows)
 }

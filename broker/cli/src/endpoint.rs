@@ -4,14 +4,17 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
+use ironhub_api::replies::status::{HealthReport, HealthStatus};
 use ironhub_client::RoutingList;
+use ironhub_domain::routing::{ContainerLocation, EndpointKind};
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::configuration::parse_pair;
 use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::duration::parse_seconds;
-use super::output::{escape, print_json, println, text};
+use super::output::{escape, label, print_json, println};
 use super::resource::{ListArgs, Listing, check_replacement, report_deletion};
 use super::{CommandError, hint};
 
@@ -204,7 +207,20 @@ pub enum Encoding {
     Avro,
 }
 
-const LISTING: Listing = Listing {
+/// An endpoint of any type in the list.
+#[derive(Serialize)]
+struct ListedEndpoint {
+    name: String,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    #[serde(flatten)]
+    settings: Value,
+    #[serde(skip)]
+    destination: String,
+    health: HealthReport,
+}
+
+const LISTING: Listing<ListedEndpoint> = Listing {
     heading: &[
         "NAME",
         "TYPE",
@@ -238,43 +254,41 @@ pub async fn run(args: &EndpointArgs) -> Result<(), CommandError> {
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
-    let (document, _) = rest.routing().await?;
+    let lists = rest.routing().await?.endpoints;
+    let logs =
+        lists.event_hubs.into_iter().map(|log| (log.name, "event-log", json!({}), String::new()));
+    let webhooks = lists.webhooks.into_iter();
+    let webhooks =
+        webhooks.map(|hook| (hook.name, "webhook", json!(hook.settings), hook.settings.url));
+    let containers = lists.storage_containers.into_iter().map(|storage| {
+        let settings = json!(storage.settings);
+        let (ContainerLocation::Own(place) | ContainerLocation::Uri(place)) =
+            storage.settings.container;
+        (storage.name, "storage", settings, place)
+    });
     let mut endpoints = Vec::new();
-    for (list, kind) in
-        [("eventHubs", "event-log"), ("webhooks", "webhook"), ("storageContainers", "storage")]
-    {
-        for mut endpoint in document["endpoints"][list].as_array().cloned().unwrap_or_default() {
-            let health = rest.endpoint_health(&text(&endpoint["name"])).await?;
-            endpoint["type"] = kind.into();
-            endpoint["health"] = json!(health);
-            endpoints.push(endpoint);
-        }
+    for (name, kind, settings, destination) in logs.chain(webhooks).chain(containers) {
+        let health = rest.endpoint_health(&name).await?;
+        endpoints.push(ListedEndpoint { name, kind, settings, destination, health });
     }
     LISTING.print(&endpoints, args.json)
 }
 
-fn row(endpoint: &Value) -> Vec<String> {
-    let health = &endpoint["health"];
-    let destination =
-        ["url", "containerName", "containerUri"].map(|member| text(&endpoint[member]));
-    let mut row = vec![
-        text(&endpoint["name"]),
-        text(&endpoint["type"]),
-        text(&health["healthStatus"]),
-        health["backlog"].to_string(),
-        health["deadLettered"].to_string(),
-        health["dropped"].to_string(),
-        destination.concat(),
-    ];
-    if health["healthStatus"] != "healthy" {
-        row.extend(health["lastKnownError"].as_str().map(escape));
+fn row(ListedEndpoint { name, kind, destination, health, .. }: &ListedEndpoint) -> Vec<String> {
+    let mut row = vec![name.clone(), (*kind).into(), label(health.health_status)];
+    row.extend(
+        [health.backlog, health.dead_lettered, health.dropped].map(|count| count.to_string()),
+    );
+    row.push(destination.clone());
+    if health.health_status != HealthStatus::Healthy {
+        row.extend(health.last_known_error.as_deref().map(escape));
     }
     row
 }
 
 async fn show(args: &NamedArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
-    let mut endpoint = rest.routing_part(RoutingList::Endpoints, &args.name).await?;
+    let mut endpoint = json!(rest.endpoint(&args.name).await?);
     endpoint["health"] = json!(rest.endpoint_health(&args.name).await?);
     print_json(&endpoint)
 }
@@ -289,9 +303,12 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         Kind::Storage(args) => (&args.new, storage(args), None),
     };
     let rest = new.connection.rest()?;
-    let list = RoutingList::Endpoints;
-    let before = rest.routing_part(list, &new.name).await;
-    let changes_type = before.as_ref().is_ok_and(|before| before["type"] != body["type"]);
+    let before = rest.endpoint(&new.name).await;
+    let changes_type = before.as_ref().is_ok_and(|before| match before.kind {
+        EndpointKind::EventLog => !matches!(kind, Kind::EventLog(_)),
+        EndpointKind::Webhook(_) => !matches!(kind, Kind::Webhook(_)),
+        EndpointKind::Storage(_) => !matches!(kind, Kind::Storage(_)),
+    });
     let existed = check_replacement(&new.name, before, new.replace)?;
     if changes_type {
         new.confirmation.ask(hub::change_endpoint_type(&rest, &new.name)).await?;
@@ -306,14 +323,14 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         );
         new.confirmation.ask(effect).await?;
     }
-    let mut endpoint = rest.put_routing_part(list, &new.name, &body).await?;
+    let mut endpoint = rest.put_endpoint(&new.name, &body).await?;
     if existed {
         let also = if secret.is_some() { " and its secret" } else { "" };
         eprintln!("replaced the existing endpoint {}{also}", new.name);
     }
     if new.json {
-        if let Some(secret) = secret {
-            endpoint["secret"] = secret.into();
+        if let (Some(secret), EndpointKind::Webhook(webhook)) = (secret, &mut endpoint.kind) {
+            webhook.secret = secret;
         }
         return print_json(&endpoint);
     }

@@ -4,12 +4,18 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
+use ironhub_api::replies::inspection::{
+    ActivityEvent, DeliveryState, MessagePreview, TracedDestination,
+};
+use ironhub_api::replies::status::HealthStatus;
 use ironhub_client::RestClient;
 use ironhub_domain::event::MessageKey;
-use serde_json::Value;
+use ironhub_domain::routing::{ExplainedPart, ExplainedRoute};
+use ironhub_domain::time::UnixMs;
+use serde_json::json;
 
 use super::connection::ConnectionArgs;
-use super::output::{escape, list, print_fields, print_json, println, text};
+use super::output::{escape, escape_optional, join_ids, print_fields, print_json, println, text};
 use super::{CommandError, hint, table};
 
 /// Pause between two requests for the activity of a device.
@@ -104,14 +110,14 @@ async fn find(
     device: Option<&str>,
     message_id: Option<&str>,
     limit: usize,
-) -> Result<Vec<Value>, CommandError> {
+) -> Result<Vec<MessagePreview>, CommandError> {
     let progress = ProgressBar::new_spinner().with_finish(indicatif::ProgressFinish::AndClear);
     let mut messages = Vec::new();
     let mut before = None;
     loop {
         let page = rest.find_messages(device, message_id, before.as_deref()).await?;
-        messages.extend_from_slice(list(&page, "messages"));
-        before = page["before"].as_str().map(str::to_owned);
+        messages.extend(page.messages);
+        before = page.before.map(UnixMs::iso8601);
         match &before {
             Some(time) if messages.len() < limit => {
                 progress.set_message(format!("searching before {time}"))
@@ -130,9 +136,16 @@ async fn print_list(args: &ListArgs) -> Result<(), CommandError> {
     if args.json {
         return print_json(&messages);
     }
-    let rows = messages
-        .iter()
-        .map(|message| fields(message, ["time", "deviceId", "key", "messageId", "body"]).to_vec());
+    let rows = messages.iter().map(|message| {
+        let MessagePreview { time, device_id, key, message_id, .. } = message;
+        vec![
+            time.iso8601(),
+            device_id.clone(),
+            key.clone(),
+            escape_optional(message_id),
+            escape(message.body()),
+        ]
+    });
     table::print(&["TIME", "DEVICE", "KEY", "MESSAGE ID", "BODY"], rows)
 }
 
@@ -149,48 +162,62 @@ async fn trace(args: &TraceArgs) -> Result<(), CommandError> {
             "no endpoint has a message {message:?} of {device}: it was refused, matched no route, was delivered long ago, or has \
              expired. `ironhub device log {device}` shows refused messages and those without a route"
         );
-        text(&found.first().ok_or(CommandError::Refused(why))?["key"])
+        found.first().ok_or(CommandError::Refused(why))?.key.clone()
     };
     let trace = rest.trace_message(device, &key).await?;
     if args.json {
         return print_json(&trace);
     }
-    let [time, error] = fields(&trace, ["time", "error"]);
-    let [id, body] = fields(&trace["message"], ["messageId", "body"]);
-    print_fields(&[("Received", time), ("Refused", error), ("Message id", id), ("Body", body)])?;
-    let routes = list(&trace, "routes").iter().map(|route| {
-        let [name, condition] = fields(route, ["name", "condition"]);
-        let result = match (route["matches"] == true, route["isEnabled"] == true) {
+    let message = trace.message.unwrap_or_default();
+    print_fields(&[
+        ("Received", trace.time.iso8601()),
+        ("Refused", escape_optional(&trace.error)),
+        ("Message id", escape_optional(&message.message_id)),
+        ("Body", escape(message.body())),
+    ])?;
+    let routes = trace.routes.iter().map(|ExplainedRoute { route, matches, parts }| {
+        let result = match (matches, route.is_enabled) {
             (true, _) => "matches",
             (false, true) => "does not match",
             (false, false) => "disabled",
         };
-        vec![name, result.into(), condition, describe_values(route)]
+        vec![route.name.clone(), result.into(), escape(&route.condition), describe_values(parts)]
     });
     println("")?;
     table::print(&["ROUTE", "RESULT", "CONDITION", "VALUES"], routes)?;
-    let destinations = list(&trace, "destinations").iter().map(|destination| {
-        let [name, state, detail] = fields(destination, ["name", "state", "detail"]);
-        let groups = destination["consumerGroups"].as_object().into_iter().flatten();
-        let groups: Vec<_> =
-            groups.map(|(group, state)| format!("{group}: {}", text(state))).collect();
-        let is_failing = destination["health"]["healthStatus"] == "unhealthy";
-        let [error] =
-            fields(&destination["health"], [if is_failing { "lastKnownError" } else { "" }]);
-        vec![name, state, detail + &groups.join(", ") + &error]
-    });
+    let destinations =
+        trace.destinations.into_iter().map(|TracedDestination { name, state, .. }| {
+            vec![name, text(&json!(state)["state"]), escape(&describe_state(state))]
+        });
     println("")?;
     table::print(&["DESTINATION", "STATE", "DETAILS"], destinations)
 }
 
+fn describe_state(state: DeliveryState) -> String {
+    match state {
+        DeliveryState::Stored { consumer_groups } => {
+            join_ids(consumer_groups.iter().map(|(group, state)| format!("{group}: {state}")), ", ")
+        }
+        DeliveryState::Waiting { health, .. }
+            if health.health_status == HealthStatus::Unhealthy =>
+        {
+            health.last_known_error.unwrap_or_default()
+        }
+        DeliveryState::Delivered { detail, .. }
+        | DeliveryState::DeadLettered { detail, .. }
+        | DeliveryState::Dropped { detail, .. } => detail,
+        DeliveryState::Waiting { .. } | DeliveryState::Missing | DeliveryState::Ended => {
+            String::new()
+        }
+    }
+}
+
 /// The values that a condition has read.
-fn describe_values(route: &Value) -> String {
-    let values =
-        list(route, "parts").iter().filter_map(|part| part["values"].as_object()).flatten();
-    let values: Vec<_> = values
-        .map(|(path, value)| format!("{path} is {}", value.as_str().unwrap_or("undefined")))
-        .collect();
-    escape(&values.join(", "))
+fn describe_values(parts: &[ExplainedPart]) -> String {
+    let values = parts.iter().flat_map(|part| &part.outcome).flat_map(|outcome| &outcome.values);
+    let values = values
+        .map(|(path, value)| format!("{path} is {}", value.as_deref().unwrap_or("undefined")));
+    escape(&join_ids(values, ", "))
 }
 
 async fn watch(args: &WatchArgs) -> Result<(), CommandError> {
@@ -200,21 +227,24 @@ async fn watch(args: &WatchArgs) -> Result<(), CommandError> {
         let activity = rest.device_activity(&args.device, after.as_deref()).await?;
         if after.is_none() {
             hint("Watching; end with Ctrl-C.");
-        } else if activity["hasGap"] == true {
+        } else if activity.has_gap {
             eprintln!("another node has taken over the device; entries may be missing");
-        } else if activity["omitted"] != 0 {
-            eprintln!("{} entries are omitted", activity["omitted"]);
+        } else if activity.omitted != 0 {
+            eprintln!("{} entries are omitted", activity.omitted);
         }
-        for entry in list(&activity, "entries") {
-            let line = fields(entry, ["time", "kind", "text", "body"]).join("\t");
-            println(&if args.json { entry.to_string() } else { line })?;
+        for entry in &activity.entries {
+            let (time, kind, text, body) = match &entry.event {
+                ActivityEvent::Telemetry { message, .. } => {
+                    (message.time, &message.kind, "", message.body())
+                }
+                ActivityEvent::Note { time, kind, text, body, .. } => {
+                    (*time, kind, &**text, &*body.text)
+                }
+            };
+            let line = [&time.iso8601(), kind, text, body].map(escape).join("\t");
+            println(&if args.json { json!(entry).to_string() } else { line })?;
         }
-        after = Some(text(&activity["next"]));
+        after = Some(activity.next);
         tokio::time::sleep(WATCH_PAUSE).await;
     }
-}
-
-/// Texts of a JSON object, safe for a terminal.
-pub(crate) fn fields<const N: usize>(json: &Value, names: [&str; N]) -> [String; N] {
-    names.map(|name| escape(&text(&json[name])))
 }

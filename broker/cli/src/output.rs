@@ -33,6 +33,16 @@ pub(super) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_default().to_owned()
 }
 
+/// The name that a variant of an enum has in JSON.
+pub(super) fn label(variant: impl Serialize) -> String {
+    text(&serde_json::json!(variant))
+}
+
+/// Like [`escape`]. Returns an empty text for `None`.
+pub(super) fn escape_optional(text: &Option<String>) -> String {
+    escape(text.as_deref().unwrap_or_default())
+}
+
 /// Formats a text with an ANSI code such as `1;36`, if colors are used.
 pub(super) fn paint(colored: bool, code: &str, text: &str) -> String {
     if colored { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }

@@ -4,7 +4,8 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 
 use clap::Args;
 use ironhub_client::ClientError;
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 
 use super::connection::ConnectionArgs;
 use super::output::println;
@@ -20,44 +21,44 @@ pub struct ListArgs {
 }
 
 /// The table of a resource.
-pub(crate) struct Listing {
+pub(crate) struct Listing<T = Value> {
     pub(crate) heading: &'static [&'static str],
-    pub(crate) row: fn(&Value) -> Vec<String>,
+    pub(crate) row: fn(&T) -> Vec<String>,
     /// Replaces an empty table on a terminal.
     pub(crate) empty_hint: Option<&'static str>,
 }
 
-impl Listing {
+impl<T: Serialize> Listing<T> {
     /// Prints the items as a table or as a JSON array.
-    pub(crate) fn print(&self, items: &[Value], json: bool) -> Result<(), CommandError> {
+    pub(crate) fn print(&self, items: &[T], json: bool) -> Result<(), CommandError> {
         let mut pages = self.pages(json);
         pages.add(items)?;
         pages.finish()
     }
 
     /// Starts a list whose items arrive in pages.
-    pub(crate) fn pages(&self, json: bool) -> ListOutput<'_> {
+    pub(crate) fn pages(&self, json: bool) -> ListOutput<'_, T> {
         ListOutput { listing: self, json, is_empty: true, rows: Vec::new() }
     }
 }
 
 /// Prints each page at once, so that a list of any length needs little memory in a pipe.
-pub(crate) struct ListOutput<'a> {
-    listing: &'a Listing,
+pub(crate) struct ListOutput<'a, T> {
+    listing: &'a Listing<T>,
     json: bool,
     is_empty: bool,
     /// Rows for a terminal. The widths of its columns are known only at the end.
     rows: Vec<Vec<String>>,
 }
 
-impl ListOutput<'_> {
-    pub(crate) fn add(&mut self, items: &[Value]) -> Result<(), CommandError> {
+impl<T: Serialize> ListOutput<'_, T> {
+    pub(crate) fn add(&mut self, items: &[T]) -> Result<(), CommandError> {
         let mut out = BufWriter::new(io::stdout().lock());
         let is_terminal = io::stdout().is_terminal();
         for item in items {
             if self.json {
                 let start = if self.is_empty { "[" } else { "," };
-                write!(out, "{start}\n  {}", format!("{item:#}").replace('\n', "\n  "))?;
+                write!(out, "{start}\n  {}", format!("{:#}", json!(item)).replace('\n', "\n  "))?;
             } else if is_terminal {
                 self.rows.push((self.listing.row)(item));
             } else {
@@ -89,9 +90,9 @@ pub(crate) fn allow_missing(result: Result<(), ClientError>) -> Result<bool, Cli
 }
 
 /// Returns whether `create` replaces the resource that it has `found`, which it does only with `--replace`.
-pub(crate) fn check_replacement(
+pub(crate) fn check_replacement<T>(
     name: &str,
-    found: Result<Value, ClientError>,
+    found: Result<T, ClientError>,
     may_replace: bool,
 ) -> Result<bool, CommandError> {
     let exists = allow_missing(found.map(drop))?;

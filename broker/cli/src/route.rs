@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::RoutingList;
+use ironhub_domain::routing::RouteView;
 use serde_json::{Value, json};
 
 use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
-use super::output::{print_json, println, text};
+use super::output::{print_json, println};
 use super::resource::{ListArgs, Listing, check_replacement, report_deletion};
 use super::{CommandError, c2d, hint};
 
@@ -193,7 +194,7 @@ pub struct TestArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<RouteView> = Listing {
     heading: &["NAME", "STATUS", "SOURCE", "ENDPOINTS", "CONDITION"],
     row,
     empty_hint: None,
@@ -217,28 +218,22 @@ pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let (document, _) = args.connection.rest()?.routing().await?;
-    let mut routes = document["routes"].as_array().cloned().unwrap_or_default();
-    routes.push(document["fallbackRoute"].clone());
-    LISTING.print(&routes, args.json)
+    let mut routing = args.connection.rest()?.routing().await?;
+    routing.routes.push(routing.fallback_route);
+    LISTING.print(&routing.routes, args.json)
 }
 
-fn row(route: &Value) -> Vec<String> {
-    let endpoints = route["endpointNames"].as_array().into_iter().flatten().map(text);
-    vec![
-        text(&route["name"]),
-        if route["isEnabled"] == true { "enabled" } else { "disabled" }.to_owned(),
-        text(&route["source"]),
-        endpoints.collect::<Vec<_>>().join(","),
-        text(&route["condition"]),
-    ]
+fn row(route: &RouteView) -> Vec<String> {
+    let RouteView { name, source, condition, endpoint_names, is_enabled } = route.clone();
+    let status = if is_enabled { "enabled" } else { "disabled" };
+    vec![name, status.into(), source, endpoint_names.join(","), condition]
 }
 
 async fn show(args: &ShowArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     match &args.name {
-        Some(name) => print_json(&rest.routing_part(RoutingList::Routes, name).await?),
-        None => print_json(&rest.routing().await?.0),
+        Some(name) => print_json(&rest.route(name).await?),
+        None => print_json(&rest.routing_json().await?),
     }
 }
 
@@ -252,7 +247,7 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
     if args.json {
         return print_json(&stored);
     }
-    eprintln!("stored {} routes", stored["routes"].as_array().map_or(0, Vec::len));
+    eprintln!("stored {} routes", stored.routes.len());
     Ok(())
 }
 
@@ -271,20 +266,20 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     // The fallback route always exists.
     let may_replace = args.replace || args.name.eq_ignore_ascii_case("$fallback");
-    let found = rest.routing_part(RoutingList::Routes, &args.name).await;
+    let found = rest.route(&args.name).await;
     let before = found.as_ref().ok().cloned();
     check_replacement(&args.name, found, may_replace)?;
-    let route = json!({
-        "name": args.name,
-        "source": args.source,
-        "condition": args.condition,
-        "endpointNames": args.endpoints,
-        "isEnabled": !args.disabled,
-    });
+    let route = RouteView {
+        name: args.name.clone(),
+        source: args.source.clone(),
+        condition: args.condition.clone(),
+        endpoint_names: args.endpoints.clone(),
+        is_enabled: !args.disabled,
+    };
     if before.is_some_and(|before| before != route) {
         args.confirmation.ask(hub::end_route(&rest, &args.name)).await?;
     }
-    let route = rest.put_routing_part(RoutingList::Routes, &args.name, &route).await?;
+    let route = rest.put_route(&route).await?;
     if args.json {
         return print_json(&route);
     }
@@ -296,21 +291,24 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
 }
 
 async fn test(args: &TestArgs) -> Result<(), CommandError> {
-    let response = args.connection.rest()?.try_routes(&test_request(args)).await?;
+    let rest = args.connection.rest()?;
+    if args.condition.is_none() {
+        let response = rest.test_routes(&test_request(args)).await?;
+        if args.json {
+            return print_json(&response);
+        }
+        return response.routes.iter().try_for_each(|route| println(&route.properties.name));
+    }
+    let response = rest.test_route(&test_request(args)).await?;
     if args.json {
         return print_json(&response);
     }
-    if args.condition.is_none() {
-        let mut routes = response["routes"].as_array().into_iter().flatten();
-        return routes.try_for_each(|route| println(&text(&route["properties"]["name"])));
+    if let Some(error) = response.details.compilation_errors.first() {
+        let place =
+            format!("line {}, column {}", error.location.start.line, error.location.start.column);
+        return Err(CommandError::Refused(format!("{place}: {}", error.message)));
     }
-    let errors = response["details"]["compilationErrors"].as_array();
-    if let Some(error) = errors.and_then(|errors| errors.first()) {
-        let start = &error["location"]["start"];
-        let place = format!("line {}, column {}", start["line"], start["column"]);
-        return Err(CommandError::Refused(format!("{place}: {}", text(&error["message"]))));
-    }
-    println(&text(&response["result"]))
+    println(&response.result)
 }
 
 /// Returns the request body of a test.

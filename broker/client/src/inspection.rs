@@ -1,8 +1,9 @@
 //! The status of the hub, and the messages of devices.
 
 use hyper::Method;
+use ironhub_api::replies::inspection::{C2dQueue, DeviceActivity, MessagePage, MessageTrace};
 use ironhub_api::replies::status::HubStatus;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
 use super::percent::encode;
 use super::rest::{Call, device_path};
@@ -19,7 +20,7 @@ impl RestClient {
         &self,
         device: &str,
         after: Option<&str>,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<DeviceActivity, ClientError> {
         self.get_json(format!("{}/activity", device_path(device)), &[("after", after)]).await
     }
 
@@ -29,30 +30,34 @@ impl RestClient {
         device: Option<&str>,
         message_id: Option<&str>,
         before: Option<&str>,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<MessagePage, ClientError> {
         let query = [("deviceId", device), ("messageId", message_id), ("before", before)];
         self.get_json("/messages".into(), &query).await
     }
 
     /// A message with the results of its routes and deliveries.
-    pub async fn trace_message(&self, device: &str, key: &str) -> Result<Value, ClientError> {
+    pub async fn trace_message(
+        &self,
+        device: &str,
+        key: &str,
+    ) -> Result<MessageTrace, ClientError> {
         self.get_json(format!("{}/traces/{}", device_path(device), encode(key)), &[]).await
     }
 
     /// The messages in the cloud-to-device queue of a device.
-    pub async fn list_c2d(&self, device: &str) -> Result<Value, ClientError> {
+    pub async fn list_c2d(&self, device: &str) -> Result<C2dQueue, ClientError> {
         self.get_json(format!("{}/commands", device_path(device)), &[]).await
     }
 
-    async fn get_json(
+    async fn get_json<T: DeserializeOwned>(
         &self,
         mut path: String,
         query: &[(&str, Option<&str>)],
-    ) -> Result<Value, ClientError> {
+    ) -> Result<T, ClientError> {
         for (name, value) in query.iter().filter_map(|(name, value)| Some((name, (*value)?))) {
             let separator = if path.contains('?') { '&' } else { '?' };
             path += &format!("{separator}{name}={}", encode(value));
         }
-        Ok(self.call(Call::new(Method::GET, path)).await?.json)
+        self.fetch(Call::new(Method::GET, path)).await
     }
 }

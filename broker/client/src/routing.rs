@@ -2,7 +2,8 @@
 
 use hyper::Method;
 use ironhub_api::replies::status::HealthReport;
-use serde_json::Value;
+use ironhub_domain::routing::{Endpoint, MatchingRoutes, RouteTestResult, RouteView, RoutingView};
+use serde_json::{Value, json};
 
 use super::percent::encode;
 use super::rest::Call;
@@ -18,30 +19,42 @@ pub enum RoutingList {
 }
 
 impl RestClient {
-    /// Returns the routing document, with masked secrets, and its ETag.
-    pub async fn routing(&self) -> Result<(Value, String), ClientError> {
-        let response = self.call(Call::new(Method::GET, "/routing")).await?;
-        Ok((response.json, response.etag))
+    /// Returns the routing document, with masked secrets.
+    pub async fn routing(&self) -> Result<RoutingView, ClientError> {
+        self.fetch(Call::new(Method::GET, "/routing")).await
+    }
+
+    /// The same for editing: with the members that this version does not know.
+    pub async fn routing_json(&self) -> Result<Value, ClientError> {
+        self.fetch(Call::new(Method::GET, "/routing")).await
     }
 
     /// Replaces the routing document, and returns the new one.
-    pub async fn put_routing(&self, document: &Value) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::PUT, "/routing").json(document)).await?.json)
+    pub async fn put_routing(&self, document: &Value) -> Result<RoutingView, ClientError> {
+        self.fetch(Call::new(Method::PUT, "/routing").json(document)).await
     }
 
-    /// Returns a route or endpoint.
-    pub async fn routing_part(&self, list: RoutingList, name: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, path(list, name))).await?.json)
+    /// Returns a route, which can be `$fallback`.
+    pub async fn route(&self, name: &str) -> Result<RouteView, ClientError> {
+        self.fetch(Call::new(Method::GET, path(RoutingList::Routes, name))).await
     }
 
-    /// Creates or replaces a route or endpoint, and returns it.
-    pub async fn put_routing_part(
-        &self,
-        list: RoutingList,
-        name: &str,
-        part: &Value,
-    ) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::PUT, path(list, name)).json(part)).await?.json)
+    /// Creates or replaces a route, and returns it.
+    pub async fn put_route(&self, route: &RouteView) -> Result<RouteView, ClientError> {
+        self.fetch(
+            Call::new(Method::PUT, path(RoutingList::Routes, &route.name)).json(&json!(route)),
+        )
+        .await
+    }
+
+    /// Returns an endpoint, with masked secrets.
+    pub async fn endpoint(&self, name: &str) -> Result<Endpoint, ClientError> {
+        self.fetch(Call::new(Method::GET, path(RoutingList::Endpoints, name))).await
+    }
+
+    /// Creates or replaces an endpoint, and returns it.
+    pub async fn put_endpoint(&self, name: &str, body: &Value) -> Result<Endpoint, ClientError> {
+        self.fetch(Call::new(Method::PUT, path(RoutingList::Endpoints, name)).json(body)).await
     }
 
     /// Deletes a route or endpoint. Returns whether it existed.
@@ -63,13 +76,14 @@ impl RestClient {
         self.fetch(Call::new(Method::GET, path)).await
     }
 
-    /// Returns the routes that a message matches. If the body contains a `route`, the hub tests only this route.
-    pub async fn try_routes(&self, trial: &Value) -> Result<Value, ClientError> {
-        let path = match trial.get("route") {
-            Some(_) => "/routing/testnew",
-            None => "/routing/testall",
-        };
-        Ok(self.call(Call::new(Method::POST, path).json(trial)).await?.json)
+    /// Returns the routes that a message matches.
+    pub async fn test_routes(&self, trial: &Value) -> Result<MatchingRoutes, ClientError> {
+        self.fetch(Call::new(Method::POST, "/routing/testall").json(trial)).await
+    }
+
+    /// Tests a message against the `route` in the request.
+    pub async fn test_route(&self, trial: &Value) -> Result<RouteTestResult, ClientError> {
+        self.fetch(Call::new(Method::POST, "/routing/testnew").json(trial)).await
     }
 }
 

@@ -8,6 +8,7 @@
 pub mod backups;
 pub mod cluster;
 pub mod diagnostics;
+pub mod inspection;
 pub mod keys;
 pub mod status;
 

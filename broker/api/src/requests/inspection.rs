@@ -1,13 +1,13 @@
-//! Requests that show what a device does and where its messages go. Replies of the type `Value` are the JSON of the REST
-//! API (docs/features/console.md), so that nodes can pass on members that they do not know.
+//! Requests that show what a device does and where its messages go.
 
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::time::UnixMs;
-use serde_json::Value;
 
 use crate::Place;
+use crate::replies::Json;
+use crate::replies::inspection::{C2dQueue, DeviceActivity, MessagePreview, MessageTrace};
 
 message!(MessageKey { 1 time, 2 hash });
 
@@ -29,8 +29,8 @@ message!(Search { 1 device, 2 message_id, 3 before, 4 max });
 /// The result of a [`Search`].
 #[derive(Clone, Debug, Default)]
 pub struct SearchResult {
-    /// The times and the previews of the messages, in no particular order.
-    pub messages: Vec<(UnixMs, Value)>,
+    /// In no particular order.
+    pub messages: Vec<Json<MessagePreview>>,
     /// Messages before this time may be missing. `None` if the search has reached the oldest message.
     pub complete_from: Option<UnixMs>,
 }
@@ -101,18 +101,19 @@ request! {
         2 after: Option<(u32, u64)>,
         /// Only telemetry that contains this text. It can be empty.
         3 word: String,
-    } -> Value, Repeatable at |request| Place::Device(&request.device);
+    } -> Json<DeviceActivity>, Repeatable at |request| Place::Device(&request.device);
 
     /// Reads all event logs of a partition backward, for about a second at most.
     176 FindMessages { 1 partition: PartitionId, 2 search: Search } -> SearchResult,
         Read at |request| Place::Partition(request.partition);
 
-    /// Returns a message with the results of its routes and deliveries, or null if the hub does not have it.
-    177 TraceMessage { 1 device: DeviceId, 2 key: MessageKey } -> Value,
+    /// Returns a message with the results of its routes and deliveries, or `None` if the hub does not have it.
+    177 TraceMessage { 1 device: DeviceId, 2 key: MessageKey } -> Option<Json<MessageTrace>>,
         Read at |request| Place::Device(&request.device);
 
     /// Returns the cloud-to-device messages in the queue of a device, without locking them.
-    178 ListC2d { 1 device: DeviceId } -> Value, Read at |request| Place::Device(&request.device);
+    178 ListC2d { 1 device: DeviceId } -> Json<C2dQueue>,
+        Read at |request| Place::Device(&request.device);
 
     /// Returns the positions of the receivers and deliveries of a node, in one partition or in all.
     179 GetPositions { 1 node: NodeId, 2 partition: Option<PartitionId> } -> Vec<Position>,

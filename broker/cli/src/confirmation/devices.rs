@@ -109,7 +109,7 @@ async fn describe_children(rest: &RestClient, devices: &[Value]) -> Effect {
 }
 
 pub(crate) async fn purge(rest: &RestClient, id: &str) -> Effect {
-    let queued = list(&rest.list_c2d(id).await?, "messages").len() as u64;
+    let queued = rest.list_c2d(id).await?.messages.len() as u64;
     Ok((queued > 0).then(|| format!("This deletes {} of {id}.", count(queued, "queued message"))))
 }
 

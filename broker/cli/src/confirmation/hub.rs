@@ -3,14 +3,14 @@
 use std::mem::discriminant;
 
 use ironhub_client::blobs::BlobContainer;
-use ironhub_client::{ClientError, RestClient, RoutingList};
+use ironhub_client::{ClientError, RestClient};
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::routing::{EndpointKind, Routing};
-use serde_json::{Map, Value};
+use ironhub_domain::routing::{EndpointKind, Routing, RoutingView};
+use serde_json::Value;
 
 use super::devices::count_registered;
 use super::{Effect, PAGES_MAX, count, count_rows, join};
-use crate::output::{list, text};
+use crate::output::text;
 
 const DROPPED: &str = "Messages that match no other route are then acknowledged and dropped.";
 
@@ -65,9 +65,8 @@ pub(crate) async fn change_endpoint_type(rest: &RestClient, name: &str) -> Effec
 }
 
 async fn describe_messages(rest: &RestClient, endpoint: &str) -> Result<String, ClientError> {
-    let (routing, _) = rest.routing().await?;
-    if list_names(&routing["endpoints"]["eventHubs"]).any(|log| log.eq_ignore_ascii_case(endpoint))
-    {
+    let logs = rest.routing().await?.endpoints.event_hubs;
+    if logs.iter().any(|log| log.name.eq_ignore_ascii_case(endpoint)) {
         return Ok("all its events".into());
     }
     let health = rest.endpoint_health(endpoint).await?;
@@ -82,9 +81,10 @@ pub(crate) async fn replace_webhook(
     headers: &[&str],
     has_dead_letters: bool,
 ) -> Effect {
-    let before = rest.routing_part(RoutingList::Endpoints, name).await?;
-    let names = before["headers"].as_object().into_iter().flat_map(Map::keys);
-    let mut lost: Vec<String> = names
+    let EndpointKind::Webhook(before) = rest.endpoint(name).await?.kind else { return Ok(None) };
+    let mut lost: Vec<String> = before
+        .headers
+        .keys()
         .filter(|old| !headers.iter().any(|new| new.eq_ignore_ascii_case(old)))
         .map(|header| format!("header {header}"))
         .collect();
@@ -97,7 +97,7 @@ pub(crate) async fn replace_webhook(
             count(waiting, "waiting message")
         )
     });
-    let dead_letters = (before["deadLetterEndpointName"].is_string() && !has_dead_letters)
+    let dead_letters = (before.dead_letters.is_some() && !has_dead_letters)
         .then(|| format!("{} See --dead-letters.", end_dead_letters(name)));
     Ok(join(credentials.into_iter().chain(dead_letters)))
 }
@@ -114,28 +114,25 @@ fn has_dead_letters(endpoint: &EndpointKind) -> bool {
 
 /// For a route that is deleted, disabled or replaced. The fallback route catches only telemetry.
 pub(crate) async fn end_route(rest: &RestClient, name: &str) -> Effect {
-    let (routing, _) = rest.routing().await?;
-    let fallback = &routing["fallbackRoute"];
-    let mut routes = list(&routing, "routes").iter().chain([fallback]);
-    let route = routes.find(|route| {
-        text(&route["name"]).eq_ignore_ascii_case(name) && route["isEnabled"] == true
-    });
+    let RoutingView { routes, fallback_route: fallback, .. } = &rest.routing().await?;
+    let mut routes = routes.iter().chain([fallback]);
+    let route = routes.find(|route| route.name.eq_ignore_ascii_case(name) && route.is_enabled);
     Ok(route.map(|route| {
-        let endpoints: Vec<String> = list(route, "endpointNames").iter().map(text).collect();
-        let is_caught = route != fallback
-            && fallback["isEnabled"] == true
-            && route["source"] == "DeviceMessages";
+        let is_caught = route != fallback && fallback.is_enabled && route.source == fallback.source;
         let rest = if is_caught {
             "Messages that match no other route then go to the event log events."
         } else {
             DROPPED
         };
-        format!("The route {name} now sends messages to {}. {rest}", endpoints.join(" and "))
+        format!(
+            "The route {name} now sends messages to {}. {rest}",
+            route.endpoint_names.join(" and ")
+        )
     }))
 }
 
 pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effect {
-    let (before, _) = rest.routing().await?;
+    let before = rest.routing_json().await?;
     // The hub explains invalid documents.
     let (Ok(before), Ok(after)) = (Routing::from_json(&before), Routing::from_json(document))
     else {
@@ -163,10 +160,6 @@ pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effe
         sentences.push(format!("This disables the fallback route. {DROPPED}"));
     }
     Ok(join(sentences))
-}
-
-fn list_names(parts: &Value) -> impl Iterator<Item = String> {
-    parts.as_array().into_iter().flatten().map(|part| text(&part["name"]))
 }
 
 pub(crate) async fn change_settings(

@@ -7,7 +7,7 @@ use crate::time::UnixMs;
 
 /// A format such as `{iothub}/{partition}/{YYYY}/{MM}/{DD}/{HH}/{mm}`. It must contain each of these parts once, in any
 /// order and with other text between them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct BlobNameFormat(String);
 
 const PARTS: [&str; 7] = ["{iothub}", "{partition}", "{YYYY}", "{MM}", "{DD}", "{HH}", "{mm}"];

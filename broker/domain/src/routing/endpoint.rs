@@ -2,44 +2,57 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use super::blob_name::BlobNameFormat;
 use super::json::write::masked_uri;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
     /// Letters, digits, `-`, `.` and `_`. Must be unique, ignoring letter case, and not `events`, `fileNotifications`
     /// or `$default`.
     pub name: String,
     /// The type of the endpoint with its settings.
+    #[serde(flatten)]
     pub kind: EndpointKind,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type")]
 pub enum EndpointKind {
     /// An event log of this hub with the name of the endpoint. Event Hubs clients read it like the built-in one.
+    #[serde(rename = "eventHub")]
     EventLog,
     /// A webhook: an HTTP server that receives messages.
+    #[serde(rename = "webhook")]
     Webhook(Webhook),
     /// A blob container.
+    #[serde(rename = "storageContainer")]
     Storage(Storage),
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Webhook {
     /// The URL, with `https://` or `http://`.
     pub url: String,
     /// The key for the signatures of the messages.
     pub secret: String,
     /// Additional headers of each request, such as `Authorization`, by name. Their values are secrets.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub headers: BTreeMap<String, String>,
+    #[serde(rename = "timeoutInSeconds")]
     pub timeout_seconds: u64,
     /// The maximum number of delivery attempts. After that, the message becomes a dead letter.
+    #[serde(rename = "maxDeliveryCount")]
     pub attempts: u64,
     /// The delay before the first retry. Each further delay is twice as long.
+    #[serde(rename = "retryDelayInSeconds")]
     pub pause_seconds: u64,
     /// The maximum delay between attempts.
+    #[serde(rename = "maxRetryDelayInSeconds")]
     pub pause_seconds_max: u64,
     /// The endpoint for dead letters, which must not be a webhook. `None` discards them.
+    #[serde(rename = "deadLetterEndpointName", skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<String>,
 }
 
@@ -51,23 +64,29 @@ impl std::fmt::Debug for Webhook {
 }
 
 /// The settings of a storage endpoint. Each blob contains the messages of some time.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Storage {
+    #[serde(flatten)]
     pub container: ContainerLocation,
+    #[serde(rename = "fileNameFormat")]
     pub name_format: BlobNameFormat,
     /// Maximum time for which messages are collected for one blob.
+    #[serde(rename = "batchFrequencyInSeconds")]
     pub batch_seconds: u64,
     /// Maximum size of one blob.
+    #[serde(rename = "maxChunkSizeInBytes")]
     pub batch_bytes: u64,
     /// The format of messages in a blob.
     pub encoding: Encoding,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ContainerLocation {
     /// The name of a container in the hub's own storage.
+    #[serde(rename = "containerName")]
     Own(String),
     /// The URI of a container, including its SAS.
+    #[serde(rename = "containerUri")]
     Uri(String),
 }
 
@@ -84,27 +103,24 @@ impl std::fmt::Debug for ContainerLocation {
 }
 
 /// The format of messages in a blob.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Encoding {
     /// An Avro container file.
     #[default]
     Avro,
     /// One JSON object on each line.
+    #[serde(rename = "JSON")]
     JsonLines,
 }
 
 impl Encoding {
-    /// The value in JSON.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Avro => "Avro",
-            Self::JsonLines => "JSON",
-        }
-    }
-
     /// Parses an encoding, ignoring letter case.
     pub fn parse(text: &str) -> Option<Self> {
-        [Self::Avro, Self::JsonLines].into_iter().find(|e| e.as_str().eq_ignore_ascii_case(text))
+        match text.to_ascii_lowercase().as_str() {
+            "avro" => Some(Self::Avro),
+            "json" => Some(Self::JsonLines),
+            _ => None,
+        }
     }
 }
 

@@ -1,8 +1,10 @@
 //! Explains why a message matches each route, or does not.
 
-use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
-use super::{Destination, MessageView, Route, RoutingTable};
+use serde::{Deserialize, Serialize};
+
+use super::{Destination, MessageView, Route, RouteView, RoutingTable};
 use crate::error::truncate;
 use crate::event::MessageSource;
 use crate::query::{Condition, Datum, Dialect, Row, Step};
@@ -10,56 +12,80 @@ use crate::query::{Condition, Datum, Dialect, Row, Step};
 /// Maximum length of a value of the message in an explanation, in characters.
 const VALUE_CHARS_MAX: usize = 200;
 
+/// A route with its result for a message.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExplainedRoute {
+    #[serde(flatten)]
+    pub route: RouteView,
+    pub matches: bool,
+    pub parts: Vec<ExplainedPart>,
+}
+
+/// A part of a condition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ExplainedPart {
+    /// `AND` or `OR`; empty for the first part.
+    pub operator: String,
+    pub text: String,
+    /// `None` if the part is not a valid condition by itself.
+    #[serde(flatten)]
+    pub outcome: Option<PartResult>,
+}
+
+/// The result of a part of a condition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PartResult {
+    /// `None` means undefined.
+    pub result: Option<bool>,
+    /// The values that the part has read, by path, if the message has them. They are JSON text, so that "5" and 5 differ.
+    pub values: BTreeMap<String, Option<String>>,
+    pub hint: Option<String>,
+}
+
 impl RoutingTable {
-    /// Returns the routes of a source, and for device messages the fallback route. Each has the members of the routing
-    /// document, `matches`, and the `parts` of its condition with their results and the values that they have read.
-    pub fn explain(&self, source: MessageSource, message: &MessageView<'_>) -> Value {
+    /// Returns the routes of a source, and for device messages the fallback route.
+    pub fn explain(&self, source: MessageSource, message: &MessageView<'_>) -> Vec<ExplainedRoute> {
         let matches: Vec<usize> = self.matches(source, message).collect();
         let routes = self.routing().routes.iter().enumerate();
-        let mut explained: Vec<Value> = routes
+        let mut explained: Vec<_> = routes
             .filter(|(_, route)| route.source == source)
             .map(|(index, route)| explain_route(route, matches.contains(&index), message))
             .collect();
         if source == MessageSource::Telemetry {
             let is_stored = self.destinations(source, message).contains(Destination::BuiltIn);
-            let mut fallback = self.routing().fallback.to_json();
-            fallback["matches"] = (matches.is_empty() && is_stored).into();
-            fallback["parts"] = json!([]);
-            explained.push(fallback);
+            let route = self.routing().fallback.view();
+            let matches = matches.is_empty() && is_stored;
+            explained.push(ExplainedRoute { route, matches, parts: Vec::new() });
         }
-        explained.into()
+        explained
     }
 }
 
-fn explain_route(route: &Route, matches: bool, message: &MessageView<'_>) -> Value {
-    let mut explained = route.to_json();
-    let parts = Condition::split(explained["condition"].as_str().unwrap_or_default());
-    let parts = parts.iter().map(|(operator, text)| explain_part(operator, text, message));
-    explained["parts"] = parts.collect();
-    explained["matches"] = matches.into();
-    explained
+fn explain_route(route: &Route, matches: bool, message: &MessageView<'_>) -> ExplainedRoute {
+    let route = route.view();
+    let parts = Condition::split(&route.condition).into_iter().map(|(operator, text)| {
+        ExplainedPart { operator: operator.into(), outcome: evaluate_part(&text, message), text }
+    });
+    ExplainedRoute { parts: parts.collect(), matches, route }
 }
 
-fn explain_part(operator: &str, text: &str, message: &MessageView<'_>) -> Value {
-    let Ok(condition) = Condition::parse(text, Dialect::Routing) else {
-        return json!({ "operator": operator, "text": text });
-    };
+fn evaluate_part(text: &str, message: &MessageView<'_>) -> Option<PartResult> {
+    let condition = Condition::parse(text, Dialect::Routing).ok()?;
     let expression = condition.expression();
     let result = match expression.evaluate(message) {
         Some(Datum::Bool(result)) => Some(result),
         _ => None,
     };
-    // As JSON text, so that "5" and 5 differ. Null means that the message has no such value.
-    let mut values = Map::new();
+    let mut values = BTreeMap::new();
     expression.visit_paths(&mut |path| {
         let value = message.value(&path.steps).map(|value| value.into_value().to_string());
         let value = value.as_deref().map(|text| truncate(text, VALUE_CHARS_MAX));
-        values.insert(write_path(&path.steps), json!(value));
+        values.insert(write_path(&path.steps), value);
     });
     let hint = (expression.reads("$body") && message.json_body().is_none()).then_some(
         "routes read the body only if it is JSON, with the content type application/json and the encoding utf-8",
     );
-    json!({ "operator": operator, "text": text, "result": result, "values": values, "hint": hint })
+    Some(PartResult { result, values, hint: hint.map(Into::into) })
 }
 
 fn write_path(steps: &[Step]) -> String {
@@ -72,6 +98,8 @@ fn write_path(steps: &[Step]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
     use crate::event::{AppProperty, D2cMessage};
     use crate::routing::Routing;
@@ -89,7 +117,8 @@ mod tests {
         let properties = vec![AppProperty { name: "level".into(), value: Some("high".into()) }];
         let message = D2cMessage { properties, body: "{\"t\":5}".into(), ..D2cMessage::default() };
         let view = MessageView::new(&message, None, UnixMs(0), None);
-        RoutingTable::compile(&routing, "hub").unwrap().explain(MessageSource::Telemetry, &view)
+        let table = RoutingTable::compile(&routing, "hub").unwrap();
+        json!(table.explain(MessageSource::Telemetry, &view))
     }
 
     #[test]

@@ -22,7 +22,9 @@ mod view;
 pub use blob_name::BlobNameFormat;
 pub use body::parse as json_body;
 pub use endpoint::{ContainerLocation, Encoding, Endpoint, EndpointKind, Storage, Webhook};
+pub use explain::{ExplainedPart, ExplainedRoute, PartResult};
 pub use json::MASKED;
+pub use json::write::{MatchingRoutes, RouteTestResult, RouteView, RoutingView};
 pub use part::Part;
 pub use route::{Enrichment, Fallback, Route, Routing};
 

@@ -1,15 +1,13 @@
 //! Reads and changes single routes, endpoints and enrichments of a routing document.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::json::read::{
-    ENDPOINT_KINDS, parse_body, read_enrichment, read_fallback, read_route, read_typed_endpoint,
+    parse_body, read_enrichment, read_fallback, read_route, read_typed_endpoint,
 };
-use super::route::Routing;
+use super::route::{FALLBACK, Route, Routing};
 use crate::error::{HubError, refuse};
 use crate::json;
-
-const FALLBACK: &str = "$fallback";
 
 /// The name of a part of a routing document. Names are case-insensitive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,19 +23,27 @@ impl Routing {
     /// The part for services, with masked secrets. `None` if it does not exist. Endpoints have a `type`. Several
     /// enrichments are an array.
     pub fn part_json(&self, part: Part<'_>) -> Option<Value> {
-        let document = self.to_json_masked();
-        match part {
-            Part::Route(name) if name.eq_ignore_ascii_case(FALLBACK) => {
-                Some(document["fallbackRoute"].clone())
+        let mut found: Vec<Value> = match part {
+            Part::Route(name) => {
+                let routes = self.routes.iter().map(Route::view).chain([self.fallback.view()]);
+                routes
+                    .filter(|route| route.name.eq_ignore_ascii_case(name))
+                    .map(|route| json!(route))
+                    .collect()
             }
-            Part::Route(name) => find_part(&document["routes"], "name", name),
-            Part::Enrichment(key) => find_part(&document["enrichments"], "key", key),
-            Part::Endpoint(name) => ENDPOINT_KINDS.iter().find_map(|(list, kind, _)| {
-                let mut found = find_part(&document["endpoints"][list], "name", name)?;
-                found["type"] = (*kind).into();
-                Some(found)
-            }),
-        }
+            Part::Endpoint(name) => {
+                let named = self.endpoints.iter().filter(|endpoint| endpoint.is_named(name));
+                named.map(|endpoint| json!(endpoint.masked())).collect()
+            }
+            Part::Enrichment(key) => {
+                let named = self
+                    .enrichments
+                    .iter()
+                    .filter(|enrichment| enrichment.key.eq_ignore_ascii_case(key));
+                named.map(|enrichment| json!(enrichment)).collect()
+            }
+        };
+        if found.len() > 1 { Some(found.into()) } else { found.pop() }
     }
 
     /// Creates or replaces a part. Returns true if it did not exist. The body may omit the name. The content is checked
@@ -99,13 +105,6 @@ impl Routing {
             ),
         }
     }
-}
-
-/// The element of a list whose `member` is `name`, or an array if there are several.
-fn find_part(list: &Value, member: &str, name: &str) -> Option<Value> {
-    let mut found = list.as_array()?.clone();
-    found.retain(|part| part[member].as_str().is_some_and(|own| own.eq_ignore_ascii_case(name)));
-    if found.len() > 1 { Some(found.into()) } else { found.pop() }
 }
 
 /// Replaces elements at the position of the first old one, or adds them at the end. Returns true if there was no old

@@ -1,9 +1,12 @@
 //! The routing settings of a hub.
 
+use serde::{Deserialize, Serialize};
+
 use super::endpoint::Endpoint;
 use crate::event::MessageSource;
 
 pub(super) const BUILT_IN: &str = "events";
+pub(super) const FALLBACK: &str = "$fallback";
 
 /// A route. It sends the messages from a source that meet a condition to one or more endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,13 +29,14 @@ pub struct Fallback {
 }
 
 /// An enrichment: an application property that the hub adds to messages for some endpoints.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrichment {
     /// The name of the property: letters, digits, `-`, `_` and `.`.
     pub key: String,
     /// The value: a text, `$iothubname`, or a path in the twin of the sender that starts with `$twin.tags.`,
     /// `$twin.properties.desired.` or `$twin.properties.reported.`.
     pub value: String,
+    #[serde(rename = "endpointNames")]
     pub endpoints: Vec<String>,
 }
 

@@ -4,6 +4,10 @@
 use serde_json::{Value, json};
 
 use super::json::read::{parse_body, read_route};
+use super::json::write::{
+    CompilationError, MatchingRoute, MatchingRoutes, RouteTestDetails, RouteTestResult,
+    TextPosition, TextRange,
+};
 use super::route::Route;
 use super::table::{Destination, RoutingTable};
 use super::view::MessageView;
@@ -67,19 +71,19 @@ impl TestAllRoutes {
     pub fn run(&self, table: &RoutingTable, now: UnixMs) -> Value {
         let view = self.view(now);
         let routes = table.matches(self.source, &view).map(|place| &table.routing().routes[place]);
-        let mut routes: Vec<Value> = routes.map(Route::to_json).collect();
+        let mut routes: Vec<_> = routes.map(Route::view).collect();
         if routes.is_empty()
             && table.destinations(self.source, &view).contains(Destination::BuiltIn)
         {
-            routes.push(table.routing().fallback.to_json());
+            routes.push(table.routing().fallback.view());
         }
-        let routes = routes.into_iter().map(|route| json!({ "properties": route }));
-        json!({ "routes": routes.collect::<Value>() })
+        let routes = routes.into_iter().map(|properties| MatchingRoute { properties });
+        json!(MatchingRoutes { routes: routes.collect() })
     }
 
-    /// The result of each route; see [`RoutingTable::explain`].
+    /// The response with the result of each route; see [`RoutingTable::explain`].
     pub fn explain(&self, table: &RoutingTable, now: UnixMs) -> Value {
-        table.explain(self.source, &self.view(now))
+        json!({ "routes": table.explain(self.source, &self.view(now)) })
     }
 
     fn view(&self, now: UnixMs) -> MessageView<'_> {
@@ -106,7 +110,7 @@ impl TestRoute {
             "" => "true",
             _ => &self.route.condition,
         };
-        let (result, errors) = match Condition::parse(text, Dialect::Routing) {
+        let (result, compilation_errors) = match Condition::parse(text, Dialect::Routing) {
             Ok(condition) => {
                 let view = self.trial.view(now);
                 let result = match condition.expression().evaluate(&view) {
@@ -116,9 +120,12 @@ impl TestRoute {
                 };
                 (result, Vec::new())
             }
-            Err(error) => ("undefined", vec![error_json(text, &error)]),
+            Err(error) => ("undefined", vec![locate_error(text, &error)]),
         };
-        json!({ "result": result, "details": { "compilationErrors": errors } })
+        json!(RouteTestResult {
+            result: result.into(),
+            details: RouteTestDetails { compilation_errors }
+        })
     }
 }
 
@@ -154,14 +161,11 @@ fn read_message(fields: &ValueFields<'_>) -> Result<D2cMessage, HubError> {
 }
 
 /// The error of a condition with its line and column, both from 1.
-fn error_json(text: &str, error: &QueryError) -> Value {
+fn locate_error(text: &str, error: &QueryError) -> CompilationError {
     let before: String = text.chars().take(error.position - 1).collect();
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-    let place = json!({ "line": line, "column": column });
-    json!({
-        "message": error.cause,
-        "severity": "error",
-        "location": { "start": place, "end": place },
-    })
+    let start = TextPosition { line, column };
+    let location = TextRange { start, end: start };
+    CompilationError { message: error.cause.to_string(), severity: "error".into(), location }
 }

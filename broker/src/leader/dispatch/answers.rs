@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use ironhub_api::replies::Json;
 use ironhub_api::requests::configurations::*;
 use ironhub_api::requests::connections::*;
 use ironhub_api::requests::device::*;
@@ -136,10 +137,10 @@ answers! { leader:
     GetConnections { device } => leader.devices().connections(&device).await;
     Disconnect { identity } => leader.devices().disconnect(identity).await;
 
-    WatchDevice { device, after, word } => leader.inspector().watch_device(&device, after, &word).await;
+    WatchDevice { device, after, word } => leader.inspector().watch_device(&device, after, &word).await.map(Json);
     FindMessages { partition, search } => leader.inspector().find_messages(partition, search).await;
-    TraceMessage { device, key } => leader.inspector().trace_message(device, key).await;
-    ListC2d { device } => leader.inspector().list_c2d(device).await;
+    TraceMessage { device, key } => Ok(leader.inspector().trace_message(device, key).await?.map(Json));
+    ListC2d { device } => leader.inspector().list_c2d(device).await.map(Json);
     GetPositions { partition } => leader.inspector().positions(partition).await;
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
 

@@ -5,19 +5,19 @@
 //! | `watch` | What happens between this device and the hub now? |
 //! | `search` | Which messages has it sent? |
 //! | `trace` | Why was this message delivered, or not? |
-//! | `preview` | the JSON of messages for all of them |
+//! | `preview` | the previews of messages for all of them |
 
 mod preview;
 mod search;
 mod trace;
 mod watch;
 
+use ironhub_api::replies::inspection::{C2dQueue, QueuedMessage};
 use ironhub_api::requests::inspection::Position;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{Destination, EndpointKind};
-use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use super::context::Routes;
@@ -58,7 +58,7 @@ impl Leader {
 }
 
 impl Inspector<'_> {
-    pub(super) async fn list_c2d(self, device: DeviceId) -> Result<Value, HubError> {
+    pub(super) async fn list_c2d(self, device: DeviceId) -> Result<C2dQueue, HubError> {
         self.leader.existing_actor(&device)?;
         let context = self.leader.state.context(&device);
         let identity = IdentityId::device(device);
@@ -72,19 +72,18 @@ impl Inspector<'_> {
                     records::c2d_message(store, partition, &identity, entry.sequence)
                 })?;
                 let Some(message) = message else { continue };
-                let mut json = json!({
-                    "sequenceNumber": entry.sequence,
-                    "messageId": entry.message_id,
-                    "enqueuedTime": entry.enqueued.iso8601(),
-                    "expiryTime": entry.expires.iso8601(),
-                    "deliveryCount": entry.delivery_count,
-                    "isLocked": entry.lock.is_some(),
-                    "properties": preview::write_properties(&message.properties, preview::SHORT),
+                messages.push(QueuedMessage {
+                    sequence_number: entry.sequence,
+                    message_id: entry.message_id.clone(),
+                    enqueued_time: entry.enqueued,
+                    expiry_time: entry.expires,
+                    delivery_count: entry.delivery_count,
+                    is_locked: entry.lock.is_some(),
+                    properties: preview::write_properties(&message.properties, preview::SHORT),
+                    body: preview::write_body(&message.body, message.body.len(), preview::SHORT),
                 });
-                preview::add_body(&mut json, &message.body, message.body.len(), preview::SHORT);
-                messages.push(json);
             }
-            Ok(json!({ "messages": messages }))
+            Ok(C2dQueue { messages })
         })
         .await
     }

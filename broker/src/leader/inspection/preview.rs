@@ -1,9 +1,9 @@
-//! The JSON of messages for people. Bodies are texts, never JSON values, so that clients show exactly what was sent. No I/O.
+//! Previews of messages for people. No I/O.
 
+use ironhub_api::replies::inspection::{BodyPreview, MessageContent, MessagePreview, Properties};
 use ironhub_domain::event::{AppProperty, D2cMessage, MessageKey, Origin};
 use ironhub_domain::routing::Routing;
 use ironhub_domain::time::UnixMs;
-use serde_json::{Value, json};
 
 use crate::leader::delivery::Summary;
 
@@ -26,42 +26,44 @@ pub(super) fn write_message(
     time: UnixMs,
     routing: &Routing,
     limits: Limits,
-) -> Value {
-    let mut json = json!({
-        "kind": "telemetry",
-        "key": MessageKey::new(origin, message, time, routing).to_string(),
-        "time": time.iso8601(),
-        "source": origin.source.route_name(),
-        "deviceId": origin.device.as_str(),
-        "moduleId": origin.module.as_ref().map(|module| module.as_str()),
-        "messageId": message.system.message_id,
-        "properties": write_properties(&message.properties, limits),
-    });
-    add_body(&mut json, &message.body, message.body.len(), limits);
-    json
+) -> MessagePreview {
+    MessagePreview {
+        kind: "telemetry".into(),
+        key: MessageKey::new(origin, message, time, routing).to_string(),
+        time,
+        source: origin.source.route_name().into(),
+        device_id: origin.device.to_string(),
+        message_id: message.system.message_id.clone(),
+        content: Some(MessageContent {
+            module_id: origin.module.as_ref().map(ToString::to_string),
+            properties: write_properties(&message.properties, limits),
+            system_properties: None,
+            body: write_body(&message.body, message.body.len(), limits),
+        }),
+    }
 }
 
-/// Pairs of name and value, because a name may occur more than once.
-/// A message that no log has any more. It has no properties and no body.
-pub(super) fn write_summary(message: &Summary) -> Value {
-    json!({
-        "kind": "telemetry",
-        "key": message.key.to_string(),
-        "time": message.key.time.iso8601(),
-        "source": message.source.route_name(),
-        "deviceId": message.device.as_str(),
-        "messageId": message.message_id,
-    })
+/// A message that no log has any more.
+pub(super) fn write_summary(message: &Summary) -> MessagePreview {
+    MessagePreview {
+        kind: "telemetry".into(),
+        key: message.key.to_string(),
+        time: message.key.time,
+        source: message.source.route_name().into(),
+        device_id: message.device.to_string(),
+        message_id: message.message_id.clone(),
+        content: None,
+    }
 }
 
-pub(super) fn write_properties(properties: &[AppProperty], limits: Limits) -> Value {
+pub(super) fn write_properties(properties: &[AppProperty], limits: Limits) -> Properties {
     let cut = |text: &str| text.chars().take(limits.property_chars).collect::<String>();
     let first = properties.iter().take(limits.properties);
-    first.map(|property| json!([cut(&property.name), property.value.as_deref().map(cut)])).collect()
+    first.map(|property| (cut(&property.name), property.value.as_deref().map(cut))).collect()
 }
 
-/// Adds a body of `bytes` bytes that starts with `start`: as text if it is UTF-8, otherwise in hexadecimal.
-pub(super) fn add_body(json: &mut Value, start: &[u8], bytes: usize, limits: Limits) {
+/// A body of `bytes` bytes that starts with `start`: as text if it is UTF-8, otherwise in hexadecimal.
+pub(super) fn write_body(start: &[u8], bytes: usize, limits: Limits) -> BodyPreview {
     let part = &start[..start.len().min(limits.body_bytes)];
     let is_truncated = part.len() < bytes;
     let text = match std::str::from_utf8(part) {
@@ -71,14 +73,18 @@ pub(super) fn add_body(json: &mut Value, start: &[u8], bytes: usize, limits: Lim
         }
         text => text.ok(),
     };
-    json["bodyEncoding"] = if text.is_some() { "text" } else { "hex" }.into();
-    json["body"] = text.map_or_else(|| hex::encode(part), str::to_owned).into();
-    json["bytes"] = bytes.into();
-    json["isTruncated"] = is_truncated.into();
+    BodyPreview {
+        body_encoding: if text.is_some() { "text" } else { "hex" }.into(),
+        text: text.map_or_else(|| hex::encode(part), str::to_owned),
+        bytes,
+        is_truncated,
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -89,8 +95,7 @@ mod tests {
             (b"a\xc3", json!(["hex", "61c3", false])),
             (b"\xff123", json!(["hex", "ff3132", true])),
         ] {
-            let mut json = json!({});
-            add_body(&mut json, body, body.len(), Limits { body_bytes: 3, ..SHORT });
+            let json = json!(write_body(body, body.len(), Limits { body_bytes: 3, ..SHORT }));
             assert_eq!(json!([json["bodyEncoding"], json["body"], json["isTruncated"]]), expected);
         }
     }

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use ironhub_api::replies::Json;
+use ironhub_api::replies::inspection::MessagePreview;
 use ironhub_api::requests::inspection::{Search, SearchResult};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin, StartPosition};
 use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::routing::Routing;
 use ironhub_domain::time::UnixMs;
-use serde_json::Value;
 
 use super::preview::{self, SHORT};
 use super::{Inspector, list_streams, read_disk};
@@ -22,7 +23,7 @@ const STEP_EVENTS_MAX: u64 = 1024;
 /// Maximum size of the events that are in memory at the same time.
 const READ_BYTES: usize = 1024 * 1024;
 
-type Matches = Vec<(MessageKey, Value)>;
+type Matches = Vec<(MessageKey, MessagePreview)>;
 
 impl Inspector<'_> {
     pub(in crate::leader) async fn find_messages(
@@ -73,7 +74,7 @@ impl Inspector<'_> {
                         .collect(),
                 );
             }
-            let messages = all.into_iter().map(|(key, json)| (key.time, json)).collect();
+            let messages = all.into_iter().map(|(_, message)| Json(message)).collect();
             Ok(SearchResult { messages, complete_from })
         })
         .await
@@ -98,7 +99,7 @@ fn select(
     origin: &Origin,
     message: &D2cMessage,
     time: UnixMs,
-) -> Option<(MessageKey, Value)> {
+) -> Option<(MessageKey, MessagePreview)> {
     is_wanted(search, &origin.device, message.system.message_id.as_deref(), time).then(|| {
         (
             MessageKey::new(origin, message, time, routing),

@@ -6,6 +6,9 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use ironhub_api::replies::inspection::{
+    DeliveryState, MessagePreview, MessageTrace, TracedDestination,
+};
 use ironhub_api::replies::status::HealthReport;
 use ironhub_api::requests::inspection::{
     DeliveryOutcome, GetPositions, GetReceipts, Position, Receipt,
@@ -15,9 +18,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::query::Row;
-use ironhub_domain::routing::{EndpointKind, MessageView};
+use ironhub_domain::routing::{EndpointKind, ExplainedRoute, MessageView};
 use ironhub_domain::time::UnixMs;
-use serde_json::{Value, json};
 
 use super::preview::{self, WHOLE};
 use super::search::find_copy;
@@ -31,7 +33,7 @@ impl Inspector<'_> {
         self,
         device: DeviceId,
         key: MessageKey,
-    ) -> Result<Value, HubError> {
+    ) -> Result<Option<MessageTrace>, HubError> {
         let partition = self.leader.state.partition_of(&device);
         let recorded = self.find_recorded(&device, key);
         let endpoints = self.list_endpoints();
@@ -52,7 +54,7 @@ impl Inspector<'_> {
         let missing = merge_missing(missing, receipts.missing);
         let receipts: Vec<_> = receipts.replies.into_values().flatten().collect();
 
-        let mut trace = match (&recorded, copies.iter().flatten().next()) {
+        let (message, routes) = match (&recorded, copies.iter().flatten().next()) {
             (Some(sent), _) => self.describe(&sent.origin, &sent.message, sent.time, &sent.routes),
             (None, Some(event)) => self.describe(
                 &event.origin,
@@ -60,44 +62,46 @@ impl Inspector<'_> {
                 event.enqueued,
                 &self.leader.facts().routes.load(),
             ),
-            (None, None) if receipts.is_empty() => return Ok(Value::Null),
-            (None, None) => json!({ "message": null, "routes": [] }),
+            (None, None) if receipts.is_empty() => return Ok(None),
+            (None, None) => (None, Vec::new()),
         };
         let mut destinations = Vec::new();
         for ((name, stream, kind), copy) in endpoints.iter().zip(&copies) {
             let receipt =
                 receipts.iter().find(|receipt| receipt.endpoint.eq_ignore_ascii_case(name));
-            if copy.is_none() && receipt.is_none() && !is_selected(&trace["routes"], name) {
+            if copy.is_none() && receipt.is_none() && !is_selected(&routes, name) {
                 continue;
             }
             let positions: Vec<_> =
                 positions.iter().filter(|position| position.stream == *stream).collect();
-            let mut destination = match kind {
-                EndpointKind::EventLog => describe_log(copy.as_ref(), &positions),
-                _ => describe_delivery(copy.as_ref(), &positions, receipt),
-            };
-            destination["name"] = name.as_str().into();
-            destination["type"] = kind.type_name().into();
-            destination["sequenceNumber"] = json!(copy.as_ref().map(|copy| copy.sequence));
-            destinations.push(destination);
+            destinations.push(TracedDestination {
+                name: name.clone(),
+                kind: kind.type_name().into(),
+                sequence_number: copy.as_ref().map(|copy| copy.sequence),
+                state: match kind {
+                    EndpointKind::EventLog => describe_log(copy.as_ref(), &positions),
+                    _ => describe_delivery(copy.as_ref(), &positions, receipt),
+                },
+            });
         }
-        let waiting =
-            destinations.iter_mut().filter(|destination| destination["state"] == "waiting");
-        join_all(waiting.map(|destination| async {
-            destination["health"] =
-                json!(self.endpoint_health(destination["name"].as_str().unwrap_or_default()).await);
+        join_all(destinations.iter_mut().map(|destination| async {
+            if let DeliveryState::Waiting { health, .. } = &mut destination.state {
+                **health = self.endpoint_health(&destination.name).await;
+            }
         }))
         .await;
-        let stored = recorded.as_ref().map(|telemetry| telemetry.stored.as_ref());
-        trace["time"] = key.time.iso8601().into();
-        trace["partition"] = partition.number().into();
-        trace["isRecorded"] = recorded.is_some().into();
-        trace["storeSeconds"] =
-            json!(stored.and_then(Result::ok).map(|duration| duration.as_secs_f64()));
-        trace["error"] = json!(stored.and_then(Result::err));
-        trace["destinations"] = destinations.into();
-        trace["missingNodes"] = json!(missing);
-        Ok(trace)
+        let stored = recorded.map(|telemetry| telemetry.stored.clone());
+        Ok(Some(MessageTrace {
+            time: key.time,
+            partition: partition.number(),
+            message,
+            routes,
+            is_recorded: stored.is_some(),
+            store_seconds: stored.iter().flatten().next().map(|duration| duration.as_secs_f64()),
+            error: stored.and_then(Result::err),
+            destinations,
+            missing_nodes: missing,
+        }))
     }
 
     /// The health of an endpoint on all nodes; see [`Health::report`].
@@ -131,12 +135,12 @@ impl Inspector<'_> {
         message: &D2cMessage,
         time: UnixMs,
         routes: &Routes,
-    ) -> Value {
+    ) -> (Option<MessagePreview>, Vec<ExplainedRoute>) {
         let sender = self.leader.state.context(&origin.device).load_sender(origin, routes);
         let twin = sender.as_ref().map(|sender| sender.row());
         let view =
             MessageView::new(message, Some(origin), time, twin.as_ref().map(|row| row as &dyn Row));
-        let mut json =
+        let mut shown =
             preview::write_message(origin, message, time, routes.table().routing(), WHOLE);
         let event = Event {
             sequence: 0,
@@ -145,21 +149,25 @@ impl Inspector<'_> {
             origin: origin.clone(),
             message: message.clone(),
         };
-        json["systemProperties"] = Value::from_iter(delivery::system_properties(&event));
-        json!({ "message": json, "routes": routes.table().explain(origin.source, &view) })
+        if let Some(content) = &mut shown.content {
+            let system = delivery::system_properties(&event).into_iter();
+            content.system_properties =
+                Some(system.map(|(name, value)| (name.into(), value)).collect());
+        }
+        (Some(shown), routes.table().explain(origin.source, &view))
     }
 }
 
 /// Whether a matching route leads to the endpoint.
-fn is_selected(routes: &Value, endpoint: &str) -> bool {
-    let matching = routes.as_array().into_iter().flatten().filter(|route| route["matches"] == true);
-    let mut names = matching.flat_map(|route| route["endpointNames"].as_array()).flatten();
-    names.any(|name| name.as_str().is_some_and(|name| name.eq_ignore_ascii_case(endpoint)))
+fn is_selected(routes: &[ExplainedRoute], endpoint: &str) -> bool {
+    let matching = routes.iter().filter(|explained| explained.matches);
+    let mut names = matching.flat_map(|explained| &explained.route.endpoint_names);
+    names.any(|name| name.eq_ignore_ascii_case(endpoint))
 }
 
 /// The state in an event log, with that of each consumer group which has had a receiver for the partition.
-fn describe_log(copy: Option<&Event>, positions: &[&Position]) -> Value {
-    let Some(Event { sequence, .. }) = copy else { return json!({ "state": "missing" }) };
+fn describe_log(copy: Option<&Event>, positions: &[&Position]) -> DeliveryState {
+    let Some(Event { sequence, .. }) = copy else { return DeliveryState::Missing };
     let mut groups = std::collections::BTreeMap::new();
     for position in positions {
         let state = match sequence {
@@ -168,27 +176,26 @@ fn describe_log(copy: Option<&Event>, positions: &[&Position]) -> Value {
             // The receiver has started behind it. An earlier one may have read it.
             _ => "passed",
         };
-        let known = groups.entry(&position.group).or_insert(state);
+        let known = groups.entry(position.group.clone()).or_insert_with(|| state.to_owned());
         if state == "read" || *known == "unread" {
-            *known = state;
+            *known = state.into();
         }
     }
-    json!({ "state": "stored", "consumerGroups": groups })
+    DeliveryState::Stored { consumer_groups: groups }
 }
 
-/// The state in a webhook or storage endpoint.
+/// The state in a webhook or storage endpoint, without its health.
 fn describe_delivery(
     copy: Option<&Event>,
     positions: &[&Position],
     receipt: Option<&Receipt>,
-) -> Value {
-    if let Some(Receipt { time, outcome, detail, .. }) = receipt {
-        let state = match outcome {
-            DeliveryOutcome::Delivered => "delivered",
-            DeliveryOutcome::DeadLettered => "deadLettered",
-            DeliveryOutcome::Dropped => "dropped",
+) -> DeliveryState {
+    if let Some(Receipt { time, outcome, detail, .. }) = receipt.cloned() {
+        return match outcome {
+            DeliveryOutcome::Delivered => DeliveryState::Delivered { time, detail },
+            DeliveryOutcome::DeadLettered => DeliveryState::DeadLettered { time, detail },
+            DeliveryOutcome::Dropped => DeliveryState::Dropped { time, detail },
         };
-        return json!({ "state": state, "time": time.iso8601(), "detail": detail });
     }
     let next = positions.iter().map(|position| position.next).max().unwrap_or_default();
     match copy {
@@ -196,9 +203,10 @@ fn describe_delivery(
             // The difference can include the gap of a restore.
             let waiting =
                 positions.iter().map(|position| position.waiting).max().unwrap_or(u64::MAX);
-            json!({ "state": "waiting", "ahead": (copy.sequence - next).min(waiting) })
+            let ahead = (copy.sequence - next).min(waiting);
+            DeliveryState::Waiting { ahead, health: Box::default() }
         }
-        Some(_) => json!({ "state": "ended" }),
-        None => json!({ "state": "missing" }),
+        Some(_) => DeliveryState::Ended,
+        None => DeliveryState::Missing,
     }
 }

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_api::replies::inspection::{ActivityEntry, ActivityEvent, DeviceActivity};
 use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::ids::DeviceId;
-use serde_json::{Value, json};
 
 use super::Inspector;
 use super::preview::{self, SHORT};
@@ -23,7 +23,7 @@ impl Inspector<'_> {
         device: &DeviceId,
         after: Option<(u32, u64)>,
         word: &str,
-    ) -> Result<Value, HubError> {
+    ) -> Result<DeviceActivity, HubError> {
         self.leader.existing_actor(device)?;
         let tap = self.leader.facts().taps.open(device)?;
         let known = after.filter(|(id, _)| *id == tap.id).map(|(_, number)| number);
@@ -47,15 +47,15 @@ impl Inspector<'_> {
                 .map(|(number, telemetry)| (*number, write_telemetry(telemetry))),
         );
         entries.sort_by_key(|(number, _)| *number);
-        Ok(json!({
-            "next": format!("{}-{next}", tap.id),
-            "hasGap": after.is_some() && known.is_none(),
-            "omitted": known.map_or(0, |known| next.saturating_sub(known + entries.len() as u64)),
-            "entries": Value::from_iter(entries.into_iter().map(|(number, mut entry)| {
-                entry["number"] = format!("{}-{number}", tap.id).into();
-                entry
+        Ok(DeviceActivity {
+            next: format!("{}-{next}", tap.id),
+            has_gap: after.is_some() && known.is_none(),
+            omitted: known.map_or(0, |known| next.saturating_sub(known + entries.len() as u64)),
+            entries: Vec::from_iter(entries.into_iter().map(|(number, event)| ActivityEntry {
+                number: format!("{}-{number}", tap.id),
+                event,
             })),
-        }))
+        })
     }
 }
 
@@ -65,7 +65,7 @@ type Numbered<T> = Vec<(u64, T)>;
 fn copy_entries(
     activity: &Activity,
     from: u64,
-) -> (u64, Numbered<Value>, Numbered<Arc<Telemetry>>) {
+) -> (u64, Numbered<ActivityEvent>, Numbered<Arc<Telemetry>>) {
     let notes = activity.notes.iter().rev().take_while(|(number, _)| *number >= from);
     let notes = notes.take(ENTRIES_MAX).map(|(number, note)| (*number, write_note(note)));
     let telemetry = activity.telemetry.iter().filter(|(number, _)| *number >= from);
@@ -84,16 +84,18 @@ fn contains(message: &D2cMessage, word: &str) -> bool {
         || has(&String::from_utf8_lossy(&message.body))
 }
 
-fn write_telemetry(Telemetry { time, origin, message, routes, stored }: &Telemetry) -> Value {
-    let mut json = preview::write_message(origin, message, *time, routes.table().routing(), SHORT);
-    json["error"] = json!(stored.as_ref().err());
-    json
+fn write_telemetry(telemetry: &Telemetry) -> ActivityEvent {
+    let Telemetry { time, origin, message, routes, stored } = telemetry;
+    let message = preview::write_message(origin, message, *time, routes.table().routing(), SHORT);
+    ActivityEvent::Telemetry { message, error: stored.clone().err() }
 }
 
-fn write_note(Note { time, kind, module, body, bytes, text }: &Note) -> Value {
-    let module = module.as_ref().map(|module| module.as_str());
-    let mut json =
-        json!({ "kind": kind, "time": time.iso8601(), "moduleId": module, "text": text });
-    preview::add_body(&mut json, body, *bytes, SHORT);
-    json
+fn write_note(Note { time, kind, module, body, bytes, text }: &Note) -> ActivityEvent {
+    ActivityEvent::Note {
+        kind: (*kind).into(),
+        time: *time,
+        module_id: module.as_ref().map(ToString::to_string),
+        text: text.clone(),
+        body: preview::write_body(body, *bytes, SHORT),
+    }
 }

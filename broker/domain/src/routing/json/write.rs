@@ -1,110 +1,170 @@
-//! Converts routing documents to JSON.
+//! The JSON of routing documents and of route tests. The hub writes these types, and the command line reads them.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::MASKED;
+use crate::event::MessageSource;
+use crate::routing::route::{BUILT_IN, FALLBACK};
 use crate::routing::{
     ContainerLocation, Endpoint, EndpointKind, Enrichment, Fallback, Route, Routing, Storage,
     Webhook,
 };
-use crate::twin::Object;
+
+/// The reply of `/routing`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RoutingView {
+    pub routes: Vec<RouteView>,
+    pub endpoints: EndpointLists,
+    pub enrichments: Vec<Enrichment>,
+    pub fallback_route: RouteView,
+}
+
+/// A route, or the fallback route.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RouteView {
+    pub name: String,
+    pub source: String,
+    pub condition: String,
+    pub endpoint_names: Vec<String>,
+    pub is_enabled: bool,
+}
+
+/// The endpoints by their type. Unlike a single [`Endpoint`], they have no member `type`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EndpointLists {
+    pub event_hubs: Vec<Named<()>>,
+    pub storage_containers: Vec<Named<Storage>>,
+    pub webhooks: Vec<Named<Webhook>>,
+}
+
+/// An element of [`EndpointLists`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Named<T> {
+    pub name: String,
+    #[serde(flatten)]
+    pub settings: T,
+}
+
+/// The reply of `/routing/testall`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MatchingRoutes {
+    pub routes: Vec<MatchingRoute>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MatchingRoute {
+    pub properties: RouteView,
+}
+
+/// The reply of `/routing/testnew`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RouteTestResult {
+    /// `true`, `false` or `undefined`.
+    pub result: String,
+    pub details: RouteTestDetails,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RouteTestDetails {
+    pub compilation_errors: Vec<CompilationError>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct CompilationError {
+    pub message: String,
+    pub severity: String,
+    pub location: TextRange,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TextRange {
+    pub start: TextPosition,
+    pub end: TextPosition,
+}
+
+/// Both numbers start at 1.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TextPosition {
+    pub line: usize,
+    pub column: usize,
+}
 
 impl Routing {
     /// The document with its secrets, for storage.
     pub fn to_json(&self) -> Value {
-        self.write(false)
+        self.write(Endpoint::clone)
     }
 
     /// The document for services. Secrets and SAS are replaced with [`MASKED`].
     pub fn to_json_masked(&self) -> Value {
-        self.write(true)
+        self.write(Endpoint::masked)
     }
 
-    fn write(&self, is_masked: bool) -> Value {
-        let mut lists = [Vec::new(), Vec::new(), Vec::new()];
-        for Endpoint { name, kind } in &self.endpoints {
-            let (list, value) = match kind {
-                EndpointKind::EventLog => (0, json!({ "name": name })),
-                EndpointKind::Storage(storage) => (1, write_storage(name, storage, is_masked)),
-                EndpointKind::Webhook(webhook) => (2, write_webhook(name, webhook, is_masked)),
-            };
-            lists[list].push(value);
+    fn write(&self, show: fn(&Endpoint) -> Endpoint) -> Value {
+        let mut lists = EndpointLists::default();
+        for Endpoint { name, kind } in self.endpoints.iter().map(show) {
+            match kind {
+                EndpointKind::EventLog => lists.event_hubs.push(Named { name, settings: () }),
+                EndpointKind::Storage(settings) => {
+                    lists.storage_containers.push(Named { name, settings })
+                }
+                EndpointKind::Webhook(settings) => lists.webhooks.push(Named { name, settings }),
+            }
         }
-        let [logs, containers, webhooks] = lists;
-        json!({
-            "routes": self.routes.iter().map(Route::to_json).collect::<Value>(),
-            "endpoints":
-                { "eventHubs": logs, "storageContainers": containers, "webhooks": webhooks },
-            "enrichments": self.enrichments.iter().map(write_enrichment).collect::<Value>(),
-            "fallbackRoute": self.fallback.to_json(),
+        json!(RoutingView {
+            routes: self.routes.iter().map(Route::view).collect(),
+            endpoints: lists,
+            enrichments: self.enrichments.clone(),
+            fallback_route: self.fallback.view(),
         })
     }
 }
 
 impl Route {
-    /// The route in JSON. An empty condition becomes `true`, which is equivalent.
-    pub fn to_json(&self) -> Value {
-        let condition = if self.condition.is_empty() { "true" } else { &self.condition };
-        json!({
-            "name": self.name,
-            "source": self.source.route_name(),
-            "condition": condition,
-            "endpointNames": self.endpoints,
-            "isEnabled": self.enabled,
-        })
+    /// An empty condition becomes `true`, which is equivalent.
+    pub(in crate::routing) fn view(&self) -> RouteView {
+        RouteView {
+            name: self.name.clone(),
+            source: self.source.route_name().into(),
+            condition: if self.condition.is_empty() { "true" } else { &self.condition }.into(),
+            endpoint_names: self.endpoints.clone(),
+            is_enabled: self.enabled,
+        }
     }
 }
 
 impl Fallback {
-    pub fn to_json(&self) -> Value {
-        json!({
-            "name": "$fallback",
-            "source": "DeviceMessages",
-            "condition": "true",
-            "endpointNames": ["events"],
-            "isEnabled": self.enabled,
-        })
+    pub(in crate::routing) fn view(self) -> RouteView {
+        RouteView {
+            name: FALLBACK.into(),
+            source: MessageSource::Telemetry.route_name().into(),
+            condition: "true".into(),
+            endpoint_names: vec![BUILT_IN.into()],
+            is_enabled: self.enabled,
+        }
     }
 }
 
-fn write_enrichment(Enrichment { key, value, endpoints }: &Enrichment) -> Value {
-    json!({ "key": key, "value": value, "endpointNames": endpoints })
-}
-
-fn write_webhook(name: &str, webhook: &Webhook, is_masked: bool) -> Value {
-    let url = if is_masked { masked_uri(&webhook.url) } else { webhook.url.clone() };
-    let mut value = json!({
-        "name": name,
-        "url": url,
-        "secret": if is_masked { MASKED } else { &webhook.secret },
-        "timeoutInSeconds": webhook.timeout_seconds,
-        "maxDeliveryCount": webhook.attempts,
-        "retryDelayInSeconds": webhook.pause_seconds,
-        "maxRetryDelayInSeconds": webhook.pause_seconds_max,
-    });
-    for (name, text) in &webhook.headers {
-        value["headers"][name] = if is_masked { MASKED } else { text.as_str() }.into();
+impl Endpoint {
+    pub(in crate::routing) fn masked(&self) -> Self {
+        let mut endpoint = self.clone();
+        match &mut endpoint.kind {
+            EndpointKind::Webhook(Webhook { url, secret, headers, .. }) => {
+                *url = masked_uri(url);
+                headers.values_mut().chain([secret]).for_each(|secret| *secret = MASKED.into());
+            }
+            EndpointKind::Storage(Storage { container: ContainerLocation::Uri(uri), .. }) => {
+                *uri = masked_uri(uri);
+            }
+            EndpointKind::Storage(_) | EndpointKind::EventLog => {}
+        }
+        endpoint
     }
-    if let Some(name) = &webhook.dead_letters {
-        value["deadLetterEndpointName"] = name.as_str().into();
-    }
-    value
-}
-
-fn write_storage(name: &str, storage: &Storage, is_masked: bool) -> Value {
-    let (member, container) = match &storage.container {
-        ContainerLocation::Own(name) => ("containerName", name.clone()),
-        ContainerLocation::Uri(uri) if is_masked => ("containerUri", masked_uri(uri)),
-        ContainerLocation::Uri(uri) => ("containerUri", uri.clone()),
-    };
-    let mut value = Object::new();
-    value.insert("name".into(), name.into());
-    value.insert(member.into(), container.into());
-    value.insert("fileNameFormat".into(), storage.name_format.as_str().into());
-    value.insert("batchFrequencyInSeconds".into(), storage.batch_seconds.into());
-    value.insert("maxChunkSizeInBytes".into(), storage.batch_bytes.into());
-    value.insert("encoding".into(), storage.encoding.as_str().into());
-    value.into()
 }
 
 /// A URI without its query, which may contain a SAS or a token.

@@ -41,6 +41,15 @@ fn json_form_preserves_documents() {
 }
 
 #[test]
+fn clients_read_the_document_and_its_endpoints() {
+    let view: crate::routing::RoutingView = serde_json::from_value(full()).unwrap();
+    assert_eq!(json!(view), full());
+    for endpoint in routing(full()).endpoints {
+        assert_eq!(serde_json::from_value(json!(endpoint)).ok(), Some(endpoint));
+    }
+}
+
+#[test]
 fn masked_secrets_are_kept() {
     let current = routing(full());
     let masked = current.to_json_masked();

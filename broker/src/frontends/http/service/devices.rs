@@ -9,9 +9,10 @@ use ironhub_api::requests::registry::{DeleteDevice, GetDevice, ListDevices, PutD
 use ironhub_client::percent;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
+use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
-use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
+use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, PutMode};
 use ironhub_wire::query_string;
 use serde_json::Value;
 
@@ -62,7 +63,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/disable"],
         "disable_device",
         Policy(WRITE, Device("")),
-        |call| Box::pin(set_status(call, "disabled")),
+        |call| Box::pin(set_status(call, DeviceStatus::Disabled)),
     )
     .role(Role::Operator)
     .doc("Disable a device, and change nothing else", DONE)
@@ -73,7 +74,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/enable"],
         "enable_device",
         Policy(WRITE, Device("")),
-        |call| Box::pin(set_status(call, "enabled")),
+        |call| Box::pin(set_status(call, DeviceStatus::Enabled)),
     )
     .role(Role::Operator)
     .doc("Enable a device, and change nothing else", DONE)
@@ -128,15 +129,12 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 /// `POST /devices/{id}/disable` and `/enable`. Unlike PUT, they cannot give a device a key that the caller knows.
-async fn set_status(call: Call<'_>, status: &str) -> Result<Reply, HttpError> {
+async fn set_status(call: Call<'_>, status: DeviceStatus) -> Result<Reply, HttpError> {
     let router = &call.context.router;
-    let id = device_id(call.id())?;
-    let device = router.call(GetDevice { device: id.clone() }).await?;
-    let mut json = device_json::write(&device);
-    json["status"] = status.into();
-    json["statusReason"] = parameter(call.head, "reason").into();
-    let request = device_json::read(id, json.to_string().as_bytes())?;
-    let mode = PutMode::Update(IfMatch::Tags(vec![device.identity.etag]));
+    let identity = router.call(GetDevice { device: device_id(call.id())? }).await?.identity;
+    let mode = PutMode::Update(IfMatch::Tags(vec![identity.etag.clone()]));
+    let status_reason = parameter(call.head, "reason");
+    let request = DeviceRequest { status, status_reason, ..DeviceRequest::from_device(identity) };
     router.call(PutDevice { mode, request }).await?;
     Ok(no_content())
 }

@@ -2,6 +2,8 @@
 //! nothing like it].
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use ironhub_api::replies::Json;
+use ironhub_api::replies::inspection::MessagePage;
 use ironhub_api::requests::inspection::{
     FindMessages, ListC2d, Search, SearchResult, TraceMessage, WatchDevice,
 };
@@ -10,10 +12,9 @@ use ironhub_domain::console::Role;
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::time::UnixMs;
-use serde_json::{Value, json};
 
 use super::devices::top;
-use super::request::{json_reply, parameter};
+use super::request::{parameter, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, Device, OBJECT, Operation, Path, Policy, SERVICE,
@@ -64,7 +65,7 @@ async fn watch(call: Call<'_>) -> Result<Reply, HttpError> {
         after: read(&call, "after", "the value of next in an earlier response", parse)?,
         word: parameter(call.head, "contains").unwrap_or_default(),
     };
-    Ok(json_reply(&call.context.router.call(request).await?))
+    typed_reply(&call.context.router.call(request).await?.0)
 }
 
 async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -86,9 +87,8 @@ async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
     while let Some(result) = results.try_next().await? {
         merge(&mut page, result, search.max);
     }
-    let messages = Value::from_iter(page.messages.into_iter().map(|(_, message)| message));
-    let before = page.complete_from.map(UnixMs::iso8601);
-    Ok(json_reply(&json!({ "messages": messages, "before": before })))
+    let messages = page.messages.into_iter().map(|Json(message)| message).collect();
+    typed_reply(&MessagePage { messages, before: page.complete_from })
 }
 
 /// Keeps the newest messages, down to a time from which none is missing. Those of one millisecond stay together, so that the
@@ -97,10 +97,11 @@ fn merge(page: &mut SearchResult, mut more: SearchResult, max: usize) {
     // Within a millisecond, later messages of a log come first.
     more.messages.reverse();
     page.messages.append(&mut more.messages);
-    page.messages.sort_by_key(|(time, _)| std::cmp::Reverse(*time));
-    let cut = page.messages.get(max).and(page.messages.get(max - 1)).map(|(time, _)| *time);
+    page.messages.sort_by_key(|Json(message)| std::cmp::Reverse(message.time));
+    let cut =
+        page.messages.get(max).and(page.messages.get(max - 1)).map(|Json(message)| message.time);
     let from = page.complete_from.max(more.complete_from).max(cut);
-    page.messages.retain(|(time, _)| Some(*time) >= from);
+    page.messages.retain(|Json(message)| Some(message.time) >= from);
     page.complete_from = from;
 }
 
@@ -110,11 +111,11 @@ async fn trace(call: Call<'_>) -> Result<Reply, HttpError> {
     let key = MessageKey::parse(name).ok_or_else(not_found)?;
     let trace =
         call.context.router.call(TraceMessage { device: call.identity()?.device, key }).await?;
-    if trace.is_null() { Err(not_found()) } else { Ok(json_reply(&trace)) }
+    typed_reply(&trace.ok_or_else(not_found)?.0)
 }
 
 async fn list_queue(call: Call<'_>) -> Result<Reply, HttpError> {
-    Ok(json_reply(&call.context.router.call(ListC2d { device: call.identity()?.device }).await?))
+    typed_reply(&call.context.router.call(ListC2d { device: call.identity()?.device }).await?.0)
 }
 
 /// Reads an optional query parameter.
@@ -130,12 +131,17 @@ fn read<T>(
 
 #[cfg(test)]
 mod tests {
+    use ironhub_api::replies::inspection::MessagePreview;
+
     use super::*;
 
     #[test]
     fn a_page_ends_where_a_message_could_be_missing() {
         let result = |times: &[u64], from: Option<u64>| SearchResult {
-            messages: times.iter().map(|time| (UnixMs(*time), Value::Null)).collect(),
+            messages: times
+                .iter()
+                .map(|time| Json(MessagePreview { time: UnixMs(*time), ..Default::default() }))
+                .collect(),
             complete_from: from.map(UnixMs),
         };
         for (parts, times, before) in [
@@ -145,7 +151,7 @@ mod tests {
         ] {
             let mut page = SearchResult::default();
             parts.into_iter().for_each(|part| merge(&mut page, part, 3));
-            let found: Vec<_> = page.messages.iter().map(|(time, _)| time.0).collect();
+            let found: Vec<_> = page.messages.iter().map(|Json(message)| message.time.0).collect();
             assert_eq!((found, page.complete_from), (times, before.map(UnixMs)));
         }
     }

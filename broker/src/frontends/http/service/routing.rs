@@ -12,7 +12,7 @@ use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::routing::{Part, Routing, RoutingTable, TestAllRoutes, TestRoute};
 use ironhub_domain::time::UnixMs;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::request::{if_match, json_reply, no_content, typed_reply};
 use crate::clock;
@@ -89,11 +89,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Test a message against all routes", OBJECT)
     .body(Json("Object")),
     Operation::new("POST", &["routing/explain"], "explain_routes", ACCESS, |call| {
-        Box::pin(test_all(
-            call.body,
-            call.context,
-            |trial, table, now| json!({ "routes": trial.explain(table, now) }),
-        ))
+        Box::pin(test_all(call.body, call.context, TestAllRoutes::explain))
     })
     .role(Role::Owner)
     .doc("Test a message against all routes, and explain the result of each", OBJECT)
