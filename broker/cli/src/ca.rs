@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use serde_json::Value;
+use ironhub_api::replies::management::{AuthorityProperties, AuthorityResource};
 
 use super::CommandError;
 use super::confirmation::{Confirmation, devices};
 use super::connection::ConnectionArgs;
-use super::output::{print_json, text};
+use super::output::print_json;
 use super::resource::{ListArgs, Listing, allow_missing};
 
 /// Maximum size of a certificate file. Certificates usually have less than a hundredth of it.
@@ -109,7 +109,7 @@ pub struct DeleteArgs {
     pub confirmation: Confirmation,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<AuthorityResource> = Listing {
     heading: &["NAME", "SUBJECT", "EXPIRES", "VERIFIED", "THUMBPRINT"],
     row,
     empty_hint: Some("No certificate authorities. Create one: ironhub ca create NAME FILE"),
@@ -146,13 +146,8 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     if args.json {
         return print_json(&authority);
     }
-    let properties = &authority["properties"];
-    eprintln!(
-        "added {}: {}, valid until {}",
-        args.name,
-        text(&properties["subject"]),
-        text(&properties["expiry"])
-    );
+    let AuthorityProperties { subject, expiry, .. } = authority.properties;
+    eprintln!("added {}: {subject}, valid until {}", args.name, expiry.iso8601());
     Ok(())
 }
 
@@ -174,16 +169,11 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-fn row(authority: &Value) -> Vec<String> {
-    let properties = &authority["properties"];
-    let verified = if properties["isVerified"] == true { "yes" } else { "no" };
-    vec![
-        text(&authority["name"]),
-        text(&properties["subject"]),
-        text(&properties["expiry"]),
-        verified.to_owned(),
-        text(&properties["thumbprint"]),
-    ]
+fn row(authority: &AuthorityResource) -> Vec<String> {
+    let AuthorityProperties { subject, expiry, is_verified, thumbprint, .. } =
+        authority.properties.clone();
+    let verified = if is_verified { "yes" } else { "no" };
+    vec![authority.name.clone(), subject, expiry.iso8601(), verified.into(), thumbprint]
 }
 
 #[cfg(test)]
@@ -194,10 +184,12 @@ mod tests {
 
     #[test]
     fn a_row_shows_subject_and_expiry() {
-        let authority = json!({"name": "factory", "properties": {
-            "subject": "CN=Factory", "expiry": "2030-01-01T00:00:00Z", "isVerified": true,
-            "thumbprint": "AB",
+        let time = "2030-01-01T00:00:00.000Z";
+        let authority = json!({"name": "factory", "etag": "e", "properties": {
+            "subject": "CN=Factory", "expiry": time, "isVerified": true, "thumbprint": "AB",
+            "created": "2020-01-01T00:00:00Z", "updated": "2020-01-01T00:00:00Z", "certificate": "",
         }});
-        assert_eq!(row(&authority), ["factory", "CN=Factory", "2030-01-01T00:00:00Z", "yes", "AB"]);
+        let authority = serde_json::from_value(authority).unwrap();
+        assert_eq!(row(&authority), ["factory", "CN=Factory", time, "yes", "AB"]);
     }
 }

@@ -4,13 +4,15 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use ironhub_domain::configuration::ConfigurationView;
+use ironhub_domain::configuration::view::{APPLIED_COUNT, TARGETED_COUNT};
 use serde_json::{Map, Value, json};
 
 use super::condition_argument::parse_condition;
 use super::confirmation::{Confirmation, configurations};
 use super::connection::ConnectionArgs;
 use super::json_argument::parse_json_object;
-use super::output::{print_json, println, text};
+use super::output::{print_json, println};
 use super::resource::{ListArgs, Listing};
 use super::{CommandError, hint, table};
 
@@ -173,7 +175,7 @@ pub struct MetricsArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<ConfigurationView> = Listing {
     heading: &["ID", "PRIORITY", "TARGETED", "APPLIED", "CONDITION"],
     row,
     empty_hint: None,
@@ -191,7 +193,7 @@ pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
             let configuration = merge(json!({}), &args.options)?;
             let rest = args.connection.rest()?;
             args.confirmation
-                .ask(configurations::change(&rest, &Value::Null, &configuration))
+                .ask(configurations::put(&rest, &args.id, None, &configuration))
                 .await?;
             let configuration = rest.put_configuration(&args.id, &configuration, None).await?;
             print_put(&configuration, args.json)
@@ -199,10 +201,11 @@ pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
         ConfigurationCommand::Update(UpdateArgs { put, if_match }) => {
             let rest = put.connection.rest()?;
             let before = rest.configuration(&put.id).await?;
-            let current = text(&before["etag"]);
-            let etag = if_match.as_deref().unwrap_or(&current);
-            let wanted = merge(before.clone(), &put.options)?;
-            put.confirmation.ask(configurations::change(&rest, &before, &wanted)).await?;
+            let etag = if_match.as_deref().unwrap_or(&before.etag);
+            let wanted = merge(json!(before), &put.options)?;
+            put.confirmation
+                .ask(configurations::put(&rest, &put.id, Some(&before), &wanted))
+                .await?;
             let configuration = rest.put_configuration(&put.id, &wanted, Some(etag)).await?;
             print_put(&configuration, put.json)
         }
@@ -214,7 +217,9 @@ pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
             Ok(())
         }
         ConfigurationCommand::Metrics(args) => {
-            let numbers = numbers(&args.connection.rest()?.configuration(&args.id).await?);
+            let configuration = args.connection.rest()?.configuration(&args.id).await?;
+            let mut numbers = configuration.system_metrics.results;
+            numbers.extend(configuration.metrics.results);
             if args.json {
                 return print_json(&numbers);
             }
@@ -277,36 +282,20 @@ fn read_object(file: &Path) -> Result<Map<String, Value>, Box<dyn std::error::Er
     }
 }
 
-fn format_number(value: &Value) -> String {
-    value.as_u64().map_or("-".to_owned(), |number| number.to_string())
+fn row(configuration: &ConfigurationView) -> Vec<String> {
+    let [targeted, applied] = [TARGETED_COUNT, APPLIED_COUNT].map(|name| {
+        configuration.system_metrics.results.get(name).map_or("-".into(), u64::to_string)
+    });
+    let ConfigurationView { id, priority, target_condition, .. } = configuration;
+    vec![id.clone(), priority.to_string(), targeted, applied, target_condition.clone()]
 }
 
-fn row(configuration: &Value) -> Vec<String> {
-    let counted = &configuration["systemMetrics"]["results"];
-    vec![
-        text(&configuration["id"]),
-        format_number(&configuration["priority"]),
-        format_number(&counted["targetedCount"]),
-        format_number(&counted["appliedCount"]),
-        text(&configuration["targetCondition"]),
-    ]
-}
-
-/// Returns the system metrics, followed by the custom metrics.
-fn numbers(configuration: &Value) -> Map<String, Value> {
-    let mut numbers = Map::new();
-    for part in ["systemMetrics", "metrics"] {
-        numbers.extend(configuration[part]["results"].as_object().cloned().unwrap_or_default());
-    }
-    numbers
-}
-
-fn print_put(configuration: &Value, json: bool) -> Result<(), CommandError> {
+fn print_put(configuration: &ConfigurationView, json: bool) -> Result<(), CommandError> {
     if json {
         return print_json(configuration);
     }
-    println(&text(&configuration["id"]))?;
-    if text(&configuration["targetCondition"]).trim().is_empty() {
+    println(&configuration.id)?;
+    if configuration.target_condition.trim().is_empty() {
         eprintln!("warning: the configuration matches no twin until you set --where");
     }
     hint(

@@ -2,11 +2,11 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use ironhub_api::replies::management::ConsumerGroupResource;
 
 use super::CommandError;
 use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
-use super::output::text;
 use super::resource::{ListArgs, Listing, allow_missing, report_creation, report_deletion};
 
 const EXAMPLES: &str = "\
@@ -45,9 +45,9 @@ pub struct NameArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<ConsumerGroupResource> = Listing {
     heading: &["NAME", "CREATED"],
-    row: |group| vec![text(&group["name"]), text(&group["properties"]["created"])],
+    row: |group| vec![group.name.clone(), group.properties.created.clone()],
     empty_hint: None,
 };
 
@@ -61,7 +61,7 @@ pub async fn run(args: &ConsumerGroupArgs) -> Result<(), CommandError> {
             let rest = args.connection.rest()?;
             let before = rest.consumer_groups().await?;
             rest.put_consumer_group(&args.name).await?;
-            let mut names = before.iter().map(|group| text(&group["name"]));
+            let mut names = before.iter().map(|group| &group.name);
             report_creation(&args.name, names.any(|name| name.eq_ignore_ascii_case(&args.name)));
             Ok(())
         }

@@ -6,15 +6,16 @@ mod sas;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use ironhub_api::replies::identities::DeviceDetails;
 use ironhub_client::Target;
+use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::registry::scope::edge_device;
-use serde_json::Value;
 
 use super::confirmation::{Confirmation, devices};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::device_log::{self, Diagnosis};
 use super::identity::{self, RenewKeyArgs, moment};
-use super::output::{escape, print_fields, print_json, println, text};
+use super::output::{escape, escape_optional, label, print_fields, print_json, println};
 use super::resource::{allow_missing, report_deletion};
 use super::{CommandError, simulate};
 
@@ -137,8 +138,8 @@ pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
         DeviceCommand::Show(args) => show(args).await,
         DeviceCommand::List(args) => list::list(args).await,
         DeviceCommand::Update(args) => change::update(args).await,
-        DeviceCommand::Disable(args) => change::set_status(args, "disabled").await,
-        DeviceCommand::Enable(args) => change::set_status(args, "enabled").await,
+        DeviceCommand::Disable(args) => change::set_status(args, DeviceStatus::Disabled).await,
+        DeviceCommand::Enable(args) => change::set_status(args, DeviceStatus::Enabled).await,
         DeviceCommand::RenewKey { id, options } => {
             identity::renew_key(Target::device(id), options).await
         }
@@ -152,26 +153,27 @@ pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
 async fn show(ShowArgs { id, options: args }: &ShowArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let device = hub.rest().device(id).await?;
-    let connection_string = identity::connection_string(&hub.service.host, &device);
+    let connection_string =
+        identity::connection_string(&hub.service.host, Target::device(id), &device.authentication);
     if args.print_connection_string {
         return println(&connection_string);
     }
     let diagnosis = Diagnosis::read(&hub.rest(), id).await;
     if args.json {
-        return print_json(&diagnosis.add_to(device));
+        return print_json(&diagnosis.add_to(&device));
     }
     let rows = [
-        ("Device", text(&device["deviceId"])),
-        ("Status", text(&device["status"])),
-        ("Reason", escape(&text(&device["statusReason"]))),
-        ("Connection", text(&device["connectionState"])),
-        ("Last activity", moment(&device["lastActivityTime"])),
-        ("Authentication", text(&device["authentication"]["type"])),
-        ("Thumbprints", identity::thumbprints(&device)),
-        ("IoT Edge gateway", is_edge(&device).to_owned()),
-        ("Parent", parent(&device)),
-        ("ETag", text(&device["etag"])),
-        ("Generation", text(&device["generationId"])),
+        ("Device", device.device_id),
+        ("Status", label(device.details.status)),
+        ("Reason", escape_optional(&device.details.status_reason)),
+        ("Connection", label(device.connection_state)),
+        ("Last activity", moment(&device.last_activity_time)),
+        ("Authentication", label(device.authentication.kind)),
+        ("Thumbprints", identity::thumbprints(&device.authentication)),
+        ("IoT Edge gateway", is_edge(&device.details).to_owned()),
+        ("Parent", parent(&device.details)),
+        ("ETag", device.etag),
+        ("Generation", device.generation_id),
         ("Connection string", connection_string),
     ];
     print_fields(&rows)?;
@@ -187,31 +189,31 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
 }
 
 /// Returns `yes` for an IoT Edge device, otherwise an empty text.
-fn is_edge(device: &Value) -> &'static str {
-    if device["capabilities"]["iotEdge"] == true { "yes" } else { "" }
+fn is_edge(device: &DeviceDetails) -> &'static str {
+    if device.capabilities.iot_edge { "yes" } else { "" }
 }
 
 /// Returns the id of the IoT Edge device through which the device connects. If no device can have the scope, returns the
 /// scope.
-fn parent(device: &Value) -> String {
-    let scope = text(&device["parentScopes"][0]);
-    edge_device(&scope).map_or_else(|| escape(&scope), |parent| parent.to_string())
+fn parent(device: &DeviceDetails) -> String {
+    let scope = device.parent_scopes.first().map_or("", String::as_str);
+    edge_device(scope).map_or_else(|| escape(scope), |parent| parent.to_string())
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn gateways_and_parents_are_shown() {
-        let shown = |device: Value| (is_edge(&device), parent(&device));
-        let scope = "ms-azure-iot-edge://gw-1-638";
-        let gateway = json!({"capabilities": {"iotEdge": true}, "parentScopes": [scope]});
-        assert_eq!(shown(gateway), ("yes", "gw-1".into()));
-        let leaf = json!({"capabilities": {"iotEdge": false}, "parentScopes": ["other"]});
-        assert_eq!(shown(leaf), ("", "other".into()));
-        assert_eq!(shown(json!({"parentScopes": []})), ("", String::new()));
+        let shown = |iot_edge, scope: Option<&str>| {
+            let mut device = DeviceDetails::default();
+            device.capabilities.iot_edge = iot_edge;
+            device.parent_scopes.extend(scope.map(Into::into));
+            (is_edge(&device), parent(&device))
+        };
+        assert_eq!(shown(true, Some("ms-azure-iot-edge://gw-1-638")), ("yes", "gw-1".into()));
+        assert_eq!(shown(false, Some("other")), ("", "other".into()));
+        assert_eq!(shown(false, None), ("", String::new()));
     }
 }

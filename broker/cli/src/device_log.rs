@@ -8,13 +8,14 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogEntry};
+use ironhub_api::replies::identities::{Connection, Device};
 use ironhub_client::{ClientError, RestClient};
 use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
 use super::connection::ConnectionArgs;
 use super::output::{
-    escape, join_ids, note_missing_nodes, paint, print_fields, print_json, println, text,
+    escape, join_ids, note_missing_nodes, paint, print_fields, print_json, println,
 };
 use super::sessions::{address, format_address};
 use super::{CommandError, colored_stdout, hint};
@@ -201,7 +202,7 @@ fn note_unidentified(entry: &LogEntry) {
 
 /// The connections and the newest problems of a device.
 pub(crate) struct Diagnosis {
-    connections: Vec<Value>,
+    connections: Vec<Connection>,
     problems: Vec<LogEntry>,
     unidentified: Option<LogEntry>,
 }
@@ -220,22 +221,23 @@ impl Diagnosis {
     }
 
     /// Adds the lists that are not empty to the JSON of the device.
-    pub(crate) fn add_to(self, mut device: Value) -> Value {
-        let problems = self.problems.iter().map(|problem| json!(problem)).collect();
-        for (name, items) in [("connections", self.connections), ("problems", problems)] {
-            if let Some(members) = device.as_object_mut().filter(|_| !items.is_empty()) {
-                members.insert(name.into(), items.into());
-            }
+    pub(crate) fn add_to(&self, device: &Device) -> Value {
+        let mut shown = json!(device);
+        if !self.connections.is_empty() {
+            shown["connections"] = json!(self.connections);
         }
-        device
+        if !self.problems.is_empty() {
+            shown["problems"] = json!(self.problems);
+        }
+        shown
     }
 
     /// Prints lines in the layout of `device show`.
     pub(crate) fn print(&self) -> Result<(), CommandError> {
         for connection in &self.connections {
-            let [protocol, since] =
-                ["protocol", "connectedTime"].map(|member| text(&connection[member]));
-            let module = connection["moduleId"].as_str().map(|id| format!(" (module {id})"));
+            let protocol = connection.protocol.as_deref().unwrap_or_default();
+            let since = connection.connected_time.iso8601();
+            let module = connection.module_id.as_ref().map(|id| format!(" (module {id})"));
             let line = format!("{} over {protocol} since {since}", address(connection));
             print_row("Connected from", &(line + &module.unwrap_or_default()))?;
         }

@@ -3,15 +3,18 @@
 mod authentication;
 
 use clap::{Args, ValueEnum};
+use ironhub_api::replies::identities::{AuthenticationType, Credentials, Identity, Keys};
 use ironhub_client::{ClientError, RestClient, Target};
-use serde_json::Value;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 pub use authentication::AuthenticationArgs;
 use authentication::new_key;
 
 use super::confirmation::{Confirmation, devices};
 use super::connection::{ConnectionArgs, HubConnection};
-use super::output::{print_json, println, text};
+use super::output::{join_ids, label, print_json, println};
 use super::{CommandError, hint};
 
 /// Number of attempts to change an identity that others change at the same time.
@@ -71,9 +74,10 @@ pub(crate) async fn create(
     hub: &HubConnection,
     target: Target<'_>,
     wanted: &Value,
+    is_disabled: bool,
     json: bool,
 ) -> Result<(), CommandError> {
-    let identity = match hub.rest().put_identity(target, wanted, None).await {
+    let identity: Identity = match hub.rest().put_identity(target, wanted, None).await {
         Err(error @ ClientError::Refused { status: 409, .. }) => {
             let command = match target.module {
                 Some(module) => format!("module show {} {module}", target.device),
@@ -88,11 +92,11 @@ pub(crate) async fn create(
     if json {
         return print_json(&identity);
     }
-    println(&connection_string(&hub.service.host, &identity))?;
+    println(&connection_string(&hub.service.host, target, &identity.authentication))?;
     hint(&format!(
         "\nCreated {target}{}. Its program needs the connection string above and must trust {}.\n\
          Show its messages: ironhub events",
-        if identity["status"] == "disabled" { " (disabled)" } else { "" },
+        if is_disabled { " (disabled)" } else { "" },
         hub.trust.ca_file.as_ref().map_or("the hub's CA".into(), |path| path.display().to_string()),
     ));
     Ok(())
@@ -100,18 +104,17 @@ pub(crate) async fn create(
 
 /// Reads an identity, changes it and writes it back with its ETag, so that no change of another client is overwritten. After
 /// a conflict it starts again, unless the user has named the ETag.
-pub(crate) async fn modify(
+pub(crate) async fn modify<D: Serialize + DeserializeOwned>(
     rest: &RestClient,
     target: Target<'_>,
     if_match: Option<&str>,
-    change: impl Fn(&mut Value) -> Result<(), CommandError>,
-) -> Result<Value, CommandError> {
+    change: impl Fn(&mut Identity<D>) -> Result<(), CommandError>,
+) -> Result<Identity<D>, CommandError> {
     let mut attempts = 1;
     loop {
         let mut identity = rest.identity(target).await?;
-        let etag = text(&identity["etag"]);
         change(&mut identity)?;
-        match rest.put_identity(target, &identity, if_match.or(Some(&etag))).await {
+        match rest.put_identity(target, &json!(identity), if_match.or(Some(&identity.etag))).await {
             Err(ClientError::Refused { status: 412, .. })
                 if if_match.is_none() && attempts < ATTEMPTS_MAX =>
             {
@@ -123,11 +126,11 @@ pub(crate) async fn modify(
 }
 
 /// Changes an identity. Prints its connection string if that has changed with its authentication.
-pub(crate) async fn update(
+pub(crate) async fn update<D: Serialize + DeserializeOwned>(
     target: Target<'_>,
     args: &ChangeArgs,
     authentication: &AuthenticationArgs,
-    change: impl Fn(&mut Value),
+    change: impl Fn(&mut D),
 ) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     if authentication.is_given() {
@@ -135,8 +138,8 @@ pub(crate) async fn update(
         args.confirmation.ask(devices::change_credentials(&hub.rest(), target, change)).await?;
     }
     let identity = modify(&hub.rest(), target, args.if_match.as_deref(), |identity| {
-        change(identity);
-        authentication.apply(&mut identity["authentication"])
+        change(&mut identity.details);
+        authentication.apply(&mut identity.authentication)
     })
     .await?;
     if args.json {
@@ -144,7 +147,7 @@ pub(crate) async fn update(
     }
     eprintln!("updated {target}");
     if authentication.is_given() {
-        println(&connection_string(&hub.service.host, &identity))?;
+        println(&connection_string(&hub.service.host, target, &identity.authentication))?;
     }
     Ok(())
 }
@@ -160,14 +163,14 @@ pub(crate) async fn renew_key(target: Target<'_>, args: &RenewKeyArgs) -> Result
             .ask(devices::change_credentials(&hub.rest(), target, change))
             .await?;
     }
-    let mut identity = modify(&hub.rest(), target, args.change.if_match.as_deref(), |identity| {
-        let kind = text(&identity["authentication"]["type"]);
-        if kind != "sas" {
+    let mut identity: Identity = modify(&hub.rest(), target, args.change.if_match.as_deref(), |identity| {
+        if identity.authentication.kind != AuthenticationType::Sas {
+let kind = label(identity.authentication.kind);
             return Err(CommandError::Refused(format!(
                 "{target} has no keys (authentication type {kind}); to give it keys, update it with --auth key"
             )));
         }
-        change_keys(&mut identity["authentication"]["symmetricKey"], args.key);
+        change_keys(&mut identity.authentication.symmetric_key, args.key);
         Ok(())
     })
     .await?;
@@ -175,77 +178,65 @@ pub(crate) async fn renew_key(target: Target<'_>, args: &RenewKeyArgs) -> Result
         return print_json(&identity);
     }
     if args.key == KeyChoice::Secondary {
-        change_keys(&mut identity["authentication"]["symmetricKey"], KeyChoice::Swap);
+        change_keys(&mut identity.authentication.symmetric_key, KeyChoice::Swap);
     }
-    println(&connection_string(&hub.service.host, &identity))?;
+    println(&connection_string(&hub.service.host, target, &identity.authentication))?;
     if args.key != KeyChoice::Swap {
         hint("\nConnections and tokens with an old key are no longer valid.");
     }
     Ok(())
 }
 
-fn change_keys(keys: &mut Value, choice: KeyChoice) {
+fn change_keys(keys: &mut Keys, choice: KeyChoice) {
     if choice == KeyChoice::Swap {
-        let primary = keys["primaryKey"].take();
-        keys["primaryKey"] = std::mem::replace(&mut keys["secondaryKey"], primary);
+        std::mem::swap(&mut keys.primary_key, &mut keys.secondary_key);
     }
     if matches!(choice, KeyChoice::Both | KeyChoice::Primary) {
-        keys["primaryKey"] = new_key().into();
+        keys.primary_key = Some(new_key());
     }
     if matches!(choice, KeyChoice::Both | KeyChoice::Secondary) {
-        keys["secondaryKey"] = new_key().into();
+        keys.secondary_key = Some(new_key());
     }
 }
 
 /// Returns the connection string for device SDKs (service-protocols.md 1.4).
-pub(crate) fn connection_string(host: &str, identity: &Value) -> String {
-    let device = text(&identity["deviceId"]);
-    let module = identity["moduleId"].as_str().map(|id| format!(";ModuleId={id}"));
-    let credential = match identity["authentication"]["symmetricKey"]["primaryKey"].as_str() {
-        Some(key) if !key.is_empty() => format!("SharedAccessKey={key}"),
-        Some(_) | None => "x509=true".to_owned(),
-    };
-    format!("HostName={host};DeviceId={device}{};{credential}", module.unwrap_or_default())
+pub(crate) fn connection_string(
+    host: &str,
+    target: Target<'_>,
+    credentials: &Credentials,
+) -> String {
+    let module = target.module.map(|id| format!(";ModuleId={id}")).unwrap_or_default();
+    let credential =
+        credentials.key(false).map_or("x509=true".into(), |key| format!("SharedAccessKey={key}"));
+    format!("HostName={host};DeviceId={}{module};{credential}", target.device)
 }
 
 /// Returns the thumbprints of an identity, separated by spaces.
-pub(crate) fn thumbprints(identity: &Value) -> String {
-    let both = &identity["authentication"]["x509Thumbprint"];
-    let both =
-        format!("{} {}", text(&both["primaryThumbprint"]), text(&both["secondaryThumbprint"]));
-    both.trim().to_owned()
+pub(crate) fn thumbprints(credentials: &Credentials) -> String {
+    let both = &credentials.x509_thumbprint;
+    join_ids(both.primary.iter().chain(&both.secondary), " ")
 }
 
 /// Returns a timestamp. The hub uses year 1 for events that have not occurred (service-protocols.md 2.1).
-pub(crate) fn moment(value: &Value) -> String {
-    match value.as_str() {
-        Some(text) if text.starts_with("0001-01-01") => "never".to_owned(),
-        Some(text) => text.to_owned(),
-        None => String::new(),
-    }
+pub(crate) fn moment(time: &str) -> String {
+    if time.starts_with("0001-01-01") { "never" } else { time }.into()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn connection_strings_have_the_format_of_device_sdks() {
-        let keys = json!({"symmetricKey": {"primaryKey": "a2s="}, "type": "sas"});
-        for (identity, expected) in [
-            (json!({"deviceId": "d", "authentication": keys}), "DeviceId=d;SharedAccessKey=a2s="),
-            (
-                json!({"deviceId": "d", "moduleId": "m", "authentication": keys}),
-                "DeviceId=d;ModuleId=m;SharedAccessKey=a2s=",
-            ),
-            (
-                json!({"deviceId": "d", "authentication": {"type": "selfSigned"}}),
-                "DeviceId=d;x509=true",
-            ),
+        for (module, key, expected) in [
+            (None, Some("a2s="), "DeviceId=d;SharedAccessKey=a2s="),
+            (Some("m"), Some("a2s="), "DeviceId=d;ModuleId=m;SharedAccessKey=a2s="),
+            (None, None, "DeviceId=d;x509=true"),
         ] {
-            assert_eq!(connection_string("h", &identity), format!("HostName=h;{expected}"));
+            let mut credentials = Credentials::default();
+            credentials.symmetric_key.primary_key = key.map(Into::into);
+            let found = connection_string("h", Target { device: "d", module }, &credentials);
+            assert_eq!(found, format!("HostName=h;{expected}"));
         }
     }
 }

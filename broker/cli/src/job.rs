@@ -7,10 +7,11 @@ mod progress;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::RestClient;
-use serde_json::Value;
+use ironhub_domain::job::view::ActionView;
+use ironhub_domain::job::{JobStatistics, JobStatus, JobType, JobView};
 
 use super::connection::{ConnectionArgs, HubConnection};
-use super::output::{escape, paint, print_json, println, text};
+use super::output::{escape, format_time, paint, print_json, println};
 use super::resource::Listing;
 use super::{CommandError, colored_stdout, hint};
 
@@ -106,7 +107,7 @@ pub struct JobIdArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<JobView> = Listing {
     heading: &["ID", "TYPE", "STATUS", "TARGETS", "DONE", "FAILED", "START"],
     row,
     empty_hint: None,
@@ -148,94 +149,79 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
 async fn wait(hub: &HubConnection, id: &str, json: bool) -> Result<(), CommandError> {
     let job = progress::until_ended(&hub.rest(), id).await?;
     print_with_failures(&hub.rest(), &job, json).await?;
-    let failed = count(&job, "failedCount");
-    match job["status"].as_str() {
-        Some("completed") if failed == 0 => Ok(()),
-        Some("completed") => {
+    match (job.status, job.statistics.failed) {
+        (JobStatus::Completed, 0) => Ok(()),
+        (JobStatus::Completed, failed) => {
             Err(CommandError::Refused(format!("the job failed for {failed} targets")))
         }
-        status => {
-            let why = escape(&text(&job["failureReason"]));
-            let why = if why.is_empty() { why } else { format!(": {why}") };
-            Err(CommandError::Refused(format!("job {}{why}", status.unwrap_or("lost"))))
-        }
+        (status, _) => Err(describe_end("job", status, job.failure_reason)),
     }
 }
 
-fn count(job: &Value, name: &str) -> u64 {
-    job["deviceJobStatistics"][name].as_u64().unwrap_or_default()
+/// The error for a job that has ended without completing.
+pub(crate) fn describe_end(job: &str, status: JobStatus, reason: Option<String>) -> CommandError {
+    let why = reason.map(|reason| format!(": {}", escape(&reason))).unwrap_or_default();
+    CommandError::Refused(format!("{job} {}{why}", status.as_str()))
 }
 
-fn row(job: &Value) -> Vec<String> {
-    let kind = match job["type"].as_str() {
-        Some("scheduleUpdateTwin") => "twin".to_owned(),
-        Some("scheduleDeviceMethod") => "method".to_owned(),
-        _ => text(&job["type"]),
-    };
+fn row(job: &JobView) -> Vec<String> {
     vec![
-        text(&job["jobId"]),
-        kind,
-        text(&job["status"]),
-        count(job, "deviceCount").to_string(),
-        count(job, "succeededCount").to_string(),
-        count(job, "failedCount").to_string(),
-        text(&job["startTime"]),
+        job.job_id.clone(),
+        if job.kind == JobType::UpdateTwin { "twin" } else { "method" }.into(),
+        job.status.as_str().into(),
+        job.statistics.devices.to_string(),
+        job.statistics.succeeded.to_string(),
+        job.statistics.failed.to_string(),
+        job.start_time.iso8601(),
     ]
 }
 
-fn print(job: &Value, json: bool) -> Result<(), CommandError> {
+fn print(job: &JobView, json: bool) -> Result<(), CommandError> {
     if json { print_json(job) } else { println(render(job, colored_stdout()).trim_end()) }
 }
 
 async fn print_with_failures(
     rest: &RestClient,
-    job: &Value,
+    job: &JobView,
     json: bool,
 ) -> Result<(), CommandError> {
     print(job, json)?;
-    if json || count(job, "failedCount") == 0 {
+    if json || job.statistics.failed == 0 {
         return Ok(());
     }
-    let lines = failures::describe(rest, &text(&job["jobId"])).await;
+    let lines = failures::describe(rest, &job.job_id).await;
     let lines = lines.unwrap_or_else(|error| vec![format!("cannot be read: {error}")]);
     println(&format!("{} {}", paint(colored_stdout(), "1", "Failures"), lines.join("\n         ")))
 }
 
 /// Formats a job as text. Empty fields are omitted.
-fn render(job: &Value, colored: bool) -> String {
+fn render(job: &JobView, colored: bool) -> String {
     let (on, off) = if colored { ("\x1b[1m", "\x1b[0m") } else { ("", "") };
-    let targets = match count(job, "deviceCount") {
+    let JobStatistics { devices, succeeded, failed, running, .. } = job.statistics;
+    let targets = match devices {
         0 => String::new(),
-        all => {
-            let done = count(job, "succeededCount");
-            let failed = count(job, "failedCount");
-            let running = count(job, "runningCount");
-            format!("{done} of {all} done, {failed} failed, {running} running")
-        }
+        _ => format!("{succeeded} of {devices} done, {failed} failed, {running} running"),
     };
-    let condition = match text(&job["queryCondition"]) {
-        all if all.trim().is_empty() => "*".to_owned(),
-        condition => condition,
-    };
-    let action = match &job["updateTwin"] {
-        Value::Null => job["cloudToDeviceMethod"]["methodName"].clone(),
-        update => update.to_string().into(),
+    let condition = if job.query_condition.trim().is_empty() { "*" } else { &job.query_condition };
+    let action = match &job.action {
+        ActionView::UpdateTwin(update) => update.to_string(),
+        ActionView::CloudToDeviceMethod { method_name, .. } => method_name.clone(),
     };
     let mut out = String::new();
     for (name, value) in [
-        ("Job", text(&job["jobId"])),
-        ("Type", text(&job["type"])),
-        ("Update", text(&action)),
+        ("Job", job.job_id.as_str()),
+        ("Type", job.kind.as_str()),
+        ("Update", &action),
         ("Where", condition),
-        ("Status", text(&job["status"])),
-        ("Targets", targets),
-        ("Start", text(&job["startTime"])),
-        ("End", text(&job["endTime"])),
-        ("Reason", text(&job["failureReason"])),
-        ("Message", text(&job["statusMessage"])),
+        ("Status", job.status.as_str()),
+        ("Targets", &targets),
+        ("Start", &job.start_time.iso8601()),
+        ("End", &format_time(job.end_time)),
+        ("Reason", job.failure_reason.as_deref().unwrap_or_default()),
+        ("Message", job.status_message.as_deref().unwrap_or_default()),
     ] {
         if !value.is_empty() {
-            out += &format!("{on}{name:9}{off}{}\n", escape(&value));
+            out += &format!("{on}{name:9}{off}{}\n", escape(value));
         }
     }
     out
@@ -254,7 +240,9 @@ mod tests {
             "queryCondition": "", "status": "running", "startTime": "2026-11-22T20:13:21.631Z",
             "deviceJobStatistics": {"deviceCount": 9, "succeededCount": 4, "failedCount": 1,
                 "runningCount": 2, "pendingCount": 2},
+            "createdTime": "2026-11-22T20:13:21.631Z", "maxExecutionTimeInSeconds": 60,
         });
+        let job = serde_json::from_value(job).unwrap();
         assert_eq!(
             render(&job, false),
             "Job      j\nType     scheduleUpdateTwin\nUpdate   {\"tags\":{\"a\":\"\\u{9b}\"}}\nWhere    *\n\

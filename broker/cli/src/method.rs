@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
 use indicatif::{ProgressBar, ProgressStyle};
+use ironhub_api::replies::identities::MethodResult;
 use ironhub_client::{ClientError, MethodRequest, Target};
 use serde_json::{Value, json};
 
@@ -20,7 +21,7 @@ const CALLS_MAX: usize = 32;
 /// Minimum number of devices for which a progress bar is shown.
 const PROGRESS_FROM: usize = 4;
 /// By convention, devices use HTTP status codes: 400 and higher mean that the method failed.
-const STATUS_FAILED: i64 = 400;
+const STATUS_FAILED: i32 = 400;
 
 const EXAMPLES: &str = "\
 Call a direct method and print the response:
@@ -82,7 +83,7 @@ pub struct InvokeArgs {
 /// Result of one call.
 struct MethodCall<'a> {
     device: &'a str,
-    response: Result<Value, ClientError>,
+    response: Result<MethodResult, ClientError>,
 }
 
 pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
@@ -117,9 +118,7 @@ pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
 impl MethodCall<'_> {
     fn has_failed(&self) -> bool {
         match &self.response {
-            Ok(response) => {
-                response["status"].as_i64().is_none_or(|status| status >= STATUS_FAILED)
-            }
+            Ok(response) => response.status >= STATUS_FAILED,
             Err(_) => true,
         }
     }
@@ -127,7 +126,7 @@ impl MethodCall<'_> {
     fn json(&self) -> Value {
         match &self.response {
             Ok(response) => json!({
-                "deviceId": self.device, "status": response["status"], "payload": response["payload"],
+                "deviceId": self.device, "status": response.status, "payload": response.payload,
             }),
             Err(error) => json!({"deviceId": self.device, "error": error.to_string()}),
         }
@@ -135,7 +134,7 @@ impl MethodCall<'_> {
 
     fn row(&self) -> Vec<String> {
         let (status, response) = match &self.response {
-            Ok(response) => (response["status"].to_string(), response["payload"].to_string()),
+            Ok(response) => (response.status.to_string(), response.payload.to_string()),
             Err(error) => ("failed".to_owned(), error.to_string()),
         };
         vec![self.device.to_owned(), status, escape(&response)]
@@ -196,10 +195,10 @@ mod tests {
     #[test]
     fn a_status_of_400_or_higher_is_a_failure() {
         let call = |response| MethodCall { device: "d1", response };
-        let good = call(Ok(json!({"status": 200, "payload": {"ok": true}})));
+        let good = call(Ok(MethodResult { status: 200, payload: json!({"ok": true}) }));
         assert_eq!(good.row(), ["d1", "200", r#"{"ok":true}"#]);
         assert!(!good.has_failed());
-        assert!(call(Ok(json!({"status": 404, "payload": null}))).has_failed());
+        assert!(call(Ok(MethodResult { status: 404, payload: Value::Null })).has_failed());
         let refused = call(Err(ClientError::Refused {
             status: 404,
             name: "DeviceNotOnline".into(),

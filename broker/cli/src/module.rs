@@ -2,14 +2,15 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use ironhub_api::replies::identities::{Credentials, Module, ModuleDetails};
 use ironhub_client::Target;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::CommandError;
 use super::confirmation::{Confirmation, devices};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::identity::{self, AuthenticationArgs, ChangeArgs, RenewKeyArgs, ShowArgs, moment};
-use super::output::{escape, print_fields, print_json, println, text};
+use super::output::{escape_optional, label, print_fields, print_json, println};
 use super::resource::{ListArgs, Listing, allow_missing, report_deletion};
 
 const EXAMPLES: &str = "\
@@ -108,7 +109,7 @@ impl ModuleIdArgs {
     }
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<Module> = Listing {
     heading: &["ID", "CONNECTION", "LAST ACTIVITY", "AUTHENTICATION"],
     row,
     empty_hint: Some("No modules. Create one: ironhub module create DEVICE MODULE"),
@@ -117,9 +118,11 @@ const LISTING: Listing = Listing {
 pub async fn run(args: &ModuleArgs) -> Result<(), CommandError> {
     match &args.command {
         ModuleCommand::Create { id, authentication, json, connection } => {
-            let mut wanted = json!({"authentication": {"type": "sas"}});
-            authentication.apply(&mut wanted["authentication"])?;
-            identity::create(&HubConnection::find(connection)?, id.target(), &wanted, *json).await
+            let mut credentials = Credentials::default();
+            authentication.apply(&mut credentials)?;
+            let wanted = json!({ "authentication": credentials });
+            identity::create(&HubConnection::find(connection)?, id.target(), &wanted, false, *json)
+                .await
         }
         ModuleCommand::Show { id, options } => show(id.target(), options).await,
         ModuleCommand::List { device, options } => {
@@ -130,7 +133,7 @@ pub async fn run(args: &ModuleArgs) -> Result<(), CommandError> {
             Err(CommandError::Usage(text.into()))
         }
         ModuleCommand::Update { id, authentication, change } => {
-            identity::update(id.target(), change, authentication, |_| ()).await
+            identity::update(id.target(), change, authentication, |_: &mut ModuleDetails| ()).await
         }
         ModuleCommand::RenewKey { id, options } => identity::renew_key(id.target(), options).await,
         ModuleCommand::Delete { id, confirmation, connection } => {
@@ -145,33 +148,34 @@ pub async fn run(args: &ModuleArgs) -> Result<(), CommandError> {
 
 async fn show(target: Target<'_>, args: &ShowArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
-    let module = hub.rest().identity(target).await?;
+    let module: Module = hub.rest().identity(target).await?;
     if args.json {
         return print_json(&module);
     }
-    let connection_string = identity::connection_string(&hub.service.host, &module);
+    let connection_string =
+        identity::connection_string(&hub.service.host, target, &module.authentication);
     if args.print_connection_string {
         return println(&connection_string);
     }
     print_fields(&[
-        ("Device", text(&module["deviceId"])),
-        ("Module", text(&module["moduleId"])),
-        ("Connection", text(&module["connectionState"])),
-        ("Last activity", moment(&module["lastActivityTime"])),
-        ("Authentication", text(&module["authentication"]["type"])),
-        ("Thumbprints", identity::thumbprints(&module)),
-        ("Managed by", escape(&text(&module["managedBy"]))),
-        ("ETag", text(&module["etag"])),
-        ("Generation", text(&module["generationId"])),
+        ("Device", module.device_id),
+        ("Module", module.details.module_id),
+        ("Connection", label(module.connection_state)),
+        ("Last activity", moment(&module.last_activity_time)),
+        ("Authentication", label(module.authentication.kind)),
+        ("Thumbprints", identity::thumbprints(&module.authentication)),
+        ("Managed by", escape_optional(&module.details.managed_by)),
+        ("ETag", module.etag),
+        ("Generation", module.generation_id),
         ("Connection string", connection_string),
     ])
 }
 
-fn row(module: &Value) -> Vec<String> {
+fn row(module: &Module) -> Vec<String> {
     vec![
-        text(&module["moduleId"]),
-        text(&module["connectionState"]),
-        moment(&module["lastActivityTime"]),
-        text(&module["authentication"]["type"]),
+        module.details.module_id.clone(),
+        label(module.connection_state),
+        moment(&module.last_activity_time),
+        label(module.authentication.kind),
     ]
 }

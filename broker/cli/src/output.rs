@@ -59,11 +59,6 @@ pub(super) fn escape(text: &str) -> String {
         .collect()
 }
 
-/// A list in a response.
-pub(super) fn list<'a>(response: &'a Value, name: &str) -> &'a [Value] {
-    response[name].as_array().map_or(&[], Vec::as_slice)
-}
-
 /// Formats a time in ISO 8601, or returns an empty text.
 pub(super) fn format_time(time: Option<UnixMs>) -> String {
     time.map(UnixMs::iso8601).unwrap_or_default()

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
+use ironhub_api::replies::management::PolicyResource;
 use ironhub_client::sas::{KeyForm, token};
-use serde_json::Value;
 
 use super::confirmation::{Confirmation, hub as effects};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::duration::{expiry, parse_lifetime};
-use super::output::{print_json, println, text};
+use super::output::{print_json, println};
 use super::resource::{Listing, allow_missing, check_replacement, report_deletion};
 use super::{CommandError, hint};
 
@@ -157,9 +157,9 @@ pub struct SasArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<PolicyResource> = Listing {
     heading: &["NAME", "RIGHTS"],
-    row: |policy| vec![text(&policy["keyName"]), text(&policy["rights"])],
+    row: |policy| vec![policy.key_name.clone(), policy.rights.clone()],
     empty_hint: None,
 };
 
@@ -216,27 +216,29 @@ pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
     }
 }
 
-fn show(hub: &HubConnection, policy: &Value, json: bool) -> Result<(), CommandError> {
+fn show(hub: &HubConnection, policy: &PolicyResource, json: bool) -> Result<(), CommandError> {
     if json {
         return print_json(policy);
     }
     println(&format!(
         "HostName={};SharedAccessKeyName={};SharedAccessKey={}",
-        hub.service.host,
-        text(&policy["keyName"]),
-        text(&policy["primaryKey"])
+        hub.service.host, policy.key_name, policy.keys.primary
     ))
 }
 
 async fn sas(args: &SasArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let policy = hub.rest().policy(&args.name).await?;
-    let key = if args.secondary { "secondaryKey" } else { "primaryKey" };
+    let key = signing_key(policy, args.secondary);
     let host = &hub.service.host;
     let resource = match &args.path {
         Some(path) => format!("{host}/{}", path.trim_matches('/')),
         None => host.clone(),
     };
     let expiry = expiry(args.ttl);
-    println(&token(&resource, &args.name, &text(&policy[key]), KeyForm::Decoded, expiry)?)
+    println(&token(&resource, &args.name, &key, KeyForm::Decoded, expiry)?)
+}
+
+pub(crate) fn signing_key(policy: PolicyResource, is_secondary: bool) -> String {
+    if is_secondary { policy.keys.secondary } else { policy.keys.primary }
 }

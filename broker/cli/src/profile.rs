@@ -1,13 +1,14 @@
 //! `ironhub profile`: saves the connection options of several hubs under names.
 
+use std::collections::BTreeMap;
 use std::path::{PathBuf, absolute};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::connection::{ConnectionArgs, HubConnection, HubOptions, Profiles, Selection};
-use super::output::{print_fields, print_json, text};
+use super::output::{print_fields, print_json};
 use super::resource::{Listing, report_deletion};
 use super::{CommandError, hint};
 
@@ -93,7 +94,16 @@ pub struct ShowArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ListedProfile {
+    name: String,
+    host: Option<String>,
+    data_dir: Option<String>,
+    current: bool,
+}
+
+const LISTING: Listing<ListedProfile> = Listing {
     heading: &["NAME", "HOST", "DATA DIRECTORY", "CURRENT"],
     row,
     empty_hint: Some("No profiles. Create one: ironhub profile create NAME --data-dir DIR"),
@@ -143,22 +153,19 @@ fn find_ca_file(file: PathBuf) -> Result<PathBuf, CommandError> {
 fn list(json: bool) -> Result<(), CommandError> {
     let Profiles { current, profiles } = Profiles::load()?;
     let items = profiles.into_iter().map(|(name, options)| {
-        let data_dir = options.data_dir.clone();
+        let data_dir = options.data_dir.as_ref().map(|dir| dir.display().to_string());
         // The list also shows profiles whose data directory is gone.
         let hub = Selection::find(options).and_then(|selection| HubConnection::of(&selection));
-        json!({
-            "name": name,
-            "host": hub.ok().map(|hub| hub.service.host),
-            "dataDir": data_dir,
-            "current": current.as_ref() == Some(&name),
-        })
+        let host = hub.ok().map(|hub| hub.service.host);
+        ListedProfile { current: current.as_ref() == Some(&name), name, host, data_dir }
     });
     LISTING.print(&items.collect::<Vec<_>>(), json)
 }
 
-fn row(profile: &Value) -> Vec<String> {
-    let current = if profile["current"] == true { "yes" } else { "" };
-    vec![text(&profile["name"]), text(&profile["host"]), text(&profile["dataDir"]), current.into()]
+fn row(profile: &ListedProfile) -> Vec<String> {
+    let [host, dir] =
+        [&profile.host, &profile.data_dir].map(|text| text.clone().unwrap_or_default());
+    vec![profile.name.clone(), host, dir, if profile.current { "yes" } else { "" }.into()]
 }
 
 fn set_current(name: Option<&str>) -> Result<(), CommandError> {
@@ -181,27 +188,23 @@ fn show(args: &ShowArgs) -> Result<(), CommandError> {
     flags.profile = args.name.clone().or(flags.profile);
     let selection = Selection::find(flags)?;
     let hub = HubConnection::of(&selection)?;
-    let shown = json!({
-        "selectedBy": selection.origin.to_string(),
-        "host": hub.service.host,
-        "address": hub.https.connect_to,
-        "policy": hub.service.policy,
-        "dataDir": selection.is_local().then(|| selection.dir().to_string_lossy()),
-        "caFile": hub.trust.ca_file.as_ref().map(|file| file.to_string_lossy()),
-        "admin": selection.admin(),
-    });
+    let fields = [
+        ("selectedBy", "Selected by", Some(selection.origin.to_string())),
+        ("host", "Host", Some(hub.service.host)),
+        ("address", "Address", Some(hub.https.connect_to)),
+        ("policy", "Policy", Some(hub.service.policy)),
+        (
+            "dataDir",
+            "Data directory",
+            selection.is_local().then(|| selection.dir().display().to_string()),
+        ),
+        ("caFile", "CA file", hub.trust.ca_file.map(|file| file.display().to_string())),
+        ("admin", "Admin listener", selection.admin()),
+    ];
     if args.json {
-        return print_json(&shown);
+        return print_json(&BTreeMap::from(fields.map(|(member, _, value)| (member, value))));
     }
-    print_fields(&[
-        ("Selected by", text(&shown["selectedBy"])),
-        ("Host", text(&shown["host"])),
-        ("Address", text(&shown["address"])),
-        ("Policy", text(&shown["policy"])),
-        ("Data directory", text(&shown["dataDir"])),
-        ("CA file", text(&shown["caFile"])),
-        ("Admin listener", text(&shown["admin"])),
-    ])
+    print_fields(&fields.map(|(_, name, value)| (name, value.unwrap_or_default())))
 }
 
 fn delete(name: &str) -> Result<(), CommandError> {

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 use clap::Args;
 use ironhub_client::ClientError;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::connection::ConnectionArgs;
 use super::output::println;
@@ -21,7 +21,7 @@ pub struct ListArgs {
 }
 
 /// The table of a resource.
-pub(crate) struct Listing<T = Value> {
+pub(crate) struct Listing<T> {
     pub(crate) heading: &'static [&'static str],
     pub(crate) row: fn(&T) -> Vec<String>,
     /// Replaces an empty table on a terminal.

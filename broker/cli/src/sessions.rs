@@ -2,11 +2,10 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use serde_json::Value;
+use ironhub_api::replies::identities::Connection;
 
 use super::CommandError;
 use super::connection::ConnectionArgs;
-use super::output::text;
 use super::resource::Listing;
 
 const EXAMPLES: &str = "\
@@ -62,14 +61,14 @@ pub struct DisconnectArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<Connection> = Listing {
     heading: &["DEVICE", "ADDRESS", "PROTOCOL", "CONNECTED SINCE"],
     row: |connection| {
         vec![
             identity(connection),
             address(connection),
-            text(&connection["protocol"]),
-            text(&connection["connectedTime"]),
+            connection.protocol.clone().unwrap_or_default(),
+            connection.connected_time.iso8601(),
         ]
     },
     empty_hint: Some("No device is connected. Find out why: ironhub device log"),
@@ -97,14 +96,14 @@ pub async fn run(args: &SessionArgs) -> Result<(), CommandError> {
 }
 
 /// `DEVICE` or `DEVICE/MODULE` of a connection.
-fn identity(item: &Value) -> String {
-    let device = text(&item["deviceId"]);
-    item["moduleId"].as_str().map(|module| format!("{device}/{module}")).unwrap_or(device)
+fn identity(Connection { device_id, module_id, .. }: &Connection) -> String {
+    module_id.as_ref().map_or_else(|| device_id.clone(), |module| format!("{device_id}/{module}"))
 }
 
 /// The address and port of a connection.
-pub(crate) fn address(item: &Value) -> String {
-    item["address"].as_str().map(|host| format_address(host, &item["port"])).unwrap_or_default()
+pub(crate) fn address(connection: &Connection) -> String {
+    let address = connection.address.as_ref().zip(connection.port);
+    address.map(|(host, port)| format_address(host, port)).unwrap_or_default()
 }
 
 pub(crate) fn format_address(host: &str, port: impl std::fmt::Display) -> String {

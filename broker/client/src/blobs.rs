@@ -228,11 +228,12 @@ fn find_part<'t>(text: &'t str, name: &str) -> Option<&'t str> {
 }
 
 /// A container or blob in a list.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct StorageEntry {
     /// Name of the container or blob.
     pub name: String,
     /// Size of a blob.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
     /// Time of the last change, as an HTTP date.
     pub modified: String,

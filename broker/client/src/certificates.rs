@@ -3,10 +3,11 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use hyper::Method;
+use ironhub_api::replies::management::AuthorityResource;
 use ring::digest::{SHA256, digest};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::percent::encode;
 use super::rest::Call;
@@ -19,19 +20,16 @@ impl RestClient {
         name: &str,
         certificate: &[u8],
         replaces: bool,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<AuthorityResource, ClientError> {
         let certificate = BASE64_STANDARD.encode(certificate);
         let body = json!({"properties": {"certificate": certificate, "isVerified": true}});
         let call = Call::new(Method::PUT, path(name)).if_match(replaces.then_some("*"));
-        Ok(self.call(call.json(&body)).await?.json)
+        self.fetch(call.json(&body)).await
     }
 
     /// Lists all certificate authorities.
-    pub async fn certificates(&self) -> Result<Vec<Value>, ClientError> {
-        match self.call(Call::new(Method::GET, "/certificates")).await?.json["value"].take() {
-            Value::Array(certificates) => Ok(certificates),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
+    pub async fn certificates(&self) -> Result<Vec<AuthorityResource>, ClientError> {
+        self.resources("/certificates").await
     }
 
     /// Deletes a certificate authority, with any ETag.

@@ -1,6 +1,7 @@
 //! Automatic device configurations (service-protocols.md 2.11).
 
 use hyper::Method;
+use ironhub_domain::configuration::ConfigurationView;
 use serde_json::Value;
 
 use super::percent::encode;
@@ -9,16 +10,13 @@ use super::{ClientError, RestClient};
 
 impl RestClient {
     /// Lists all configurations.
-    pub async fn configurations(&self) -> Result<Vec<Value>, ClientError> {
-        match self.call(Call::new(Method::GET, "/configurations")).await?.json {
-            Value::Array(all) => Ok(all),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
+    pub async fn configurations(&self) -> Result<Vec<ConfigurationView>, ClientError> {
+        self.fetch(Call::new(Method::GET, "/configurations")).await
     }
 
     /// Returns a configuration with its metrics.
-    pub async fn configuration(&self, id: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, path(id))).await?.json)
+    pub async fn configuration(&self, id: &str) -> Result<ConfigurationView, ClientError> {
+        self.fetch(Call::new(Method::GET, path(id))).await
     }
 
     /// Creates a configuration, or replaces it if there is an ETag (`*` for any). Returns the new configuration.
@@ -27,9 +25,9 @@ impl RestClient {
         id: &str,
         configuration: &Value,
         etag: Option<&str>,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<ConfigurationView, ClientError> {
         let call = Call::new(Method::PUT, path(id)).if_match(etag).json(configuration);
-        Ok(self.call(call).await?.json)
+        self.fetch(call).await
     }
 
     /// Deletes a configuration, with any ETag.

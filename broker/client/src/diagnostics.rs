@@ -4,7 +4,8 @@ use std::net::IpAddr;
 
 use hyper::Method;
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
-use serde_json::{Value, json};
+use ironhub_api::replies::identities::{Connection, ConnectionPage, DisconnectResult};
+use serde_json::json;
 
 use super::percent::encode;
 use super::rest::{Call, device_path};
@@ -29,16 +30,13 @@ impl RestClient {
     }
 
     /// The connections of a device and its modules, or else those of all devices, from all pages.
-    pub async fn connections(&self, device: Option<&str>) -> Result<Vec<Value>, ClientError> {
+    pub async fn connections(&self, device: Option<&str>) -> Result<Vec<Connection>, ClientError> {
         let mut path = format!("{}/connections", device.map(device_path).unwrap_or_default());
         let mut connections = Vec::new();
         loop {
-            let mut page = self.call(Call::new(Method::GET, path)).await?.json;
-            match page.get_mut("connections") {
-                Some(Value::Array(more)) => connections.append(more),
-                _ => return Err(self.bad_reply("the list of connections is missing")),
-            }
-            let Some(next) = page["continuation"].as_str() else { return Ok(connections) };
+            let page: ConnectionPage = self.fetch(Call::new(Method::GET, path)).await?;
+            connections.extend(page.connections);
+            let Some(next) = &page.continuation else { return Ok(connections) };
             path = format!("/connections?continuation={}", encode(next));
         }
     }
@@ -51,7 +49,7 @@ impl RestClient {
     ) -> Result<bool, ClientError> {
         let module = module.map(|module| format!("/modules/{}", encode(module)));
         let path = format!("{}{}/disconnect", device_path(device), module.unwrap_or_default());
-        Ok(self.call(Call::new(Method::POST, path)).await?.json["wasConnected"] == true)
+        Ok(self.fetch::<DisconnectResult>(Call::new(Method::POST, path)).await?.was_connected)
     }
 
     /// The log level of each node.

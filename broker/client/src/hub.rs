@@ -2,7 +2,9 @@
 
 use hyper::Method;
 use ironhub_api::replies::keys::KeyList;
+use ironhub_api::replies::management::{ConsumerGroupResource, PolicyResource, ResourceList};
 use ironhub_domain::ids::NodeId;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -12,34 +14,42 @@ use super::{ClientError, RestClient};
 impl RestClient {
     /// Returns the settings of the hub.
     pub async fn settings(&self) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, "/settings")).await?.json)
+        self.fetch(Call::new(Method::GET, "/settings")).await
     }
 
     /// Changes some settings of the hub, and returns all of them.
     pub async fn change_settings(&self, changes: &Value) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::PATCH, "/settings").json(changes)).await?.json)
+        self.fetch(Call::new(Method::PATCH, "/settings").json(changes)).await
     }
 
     /// Lists all shared access policies with their keys.
-    pub async fn policies(&self) -> Result<Vec<Value>, ClientError> {
-        self.values("/policies").await
+    pub async fn policies(&self) -> Result<Vec<PolicyResource>, ClientError> {
+        self.resources("/policies").await
     }
 
     /// Returns a shared access policy.
-    pub async fn policy(&self, name: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, policy_path(name))).await?.json)
+    pub async fn policy(&self, name: &str) -> Result<PolicyResource, ClientError> {
+        self.fetch(Call::new(Method::GET, policy_path(name))).await
     }
 
     /// Creates a shared access policy, or changes its permissions. `rights` is a list separated by commas.
-    pub async fn put_policy(&self, name: &str, rights: &str) -> Result<Value, ClientError> {
+    pub async fn put_policy(
+        &self,
+        name: &str,
+        rights: &str,
+    ) -> Result<PolicyResource, ClientError> {
         let call = Call::new(Method::PUT, policy_path(name)).json(&json!({ "rights": rights }));
-        Ok(self.call(call).await?.json)
+        self.fetch(call).await
     }
 
     /// Regenerates the `primary` or `secondary` key, or swaps both with `swap`.
-    pub async fn regenerate_policy_key(&self, name: &str, key: &str) -> Result<Value, ClientError> {
+    pub async fn regenerate_policy_key(
+        &self,
+        name: &str,
+        key: &str,
+    ) -> Result<PolicyResource, ClientError> {
         let path = format!("{}/regenerate", policy_path(name));
-        Ok(self.call(Call::new(Method::POST, path).json(&json!({ "key": key }))).await?.json)
+        self.fetch(Call::new(Method::POST, path).json(&json!({ "key": key }))).await
     }
 
     /// Deletes a shared access policy.
@@ -76,29 +86,20 @@ impl RestClient {
         &self,
         continuation: Option<&str>,
     ) -> Result<(Vec<Value>, Option<String>), ClientError> {
-        let mut call =
-            Call::new(Method::GET, "/keys/hub-ca/devices").header("x-ms-max-item-count", "1000");
-        if let Some(token) = continuation {
-            call = call.header("x-ms-continuation", token);
-        }
-        let response = self.call(call).await?;
-        let next =
-            response.headers.get("x-ms-continuation").and_then(|header| header.to_str().ok());
-        let next = next.map(str::to_owned);
-        match response.json {
-            Value::Array(devices) => Ok((devices, next)),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
+        self.fetch_page(Call::new(Method::GET, "/keys/hub-ca/devices"), continuation).await
     }
 
     /// Lists all consumer groups.
-    pub async fn consumer_groups(&self) -> Result<Vec<Value>, ClientError> {
-        self.values("/consumerGroups").await
+    pub async fn consumer_groups(&self) -> Result<Vec<ConsumerGroupResource>, ClientError> {
+        self.resources("/consumerGroups").await
     }
 
     /// Creates a consumer group if it does not exist.
-    pub async fn put_consumer_group(&self, name: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::PUT, group_path(name))).await?.json)
+    pub async fn put_consumer_group(
+        &self,
+        name: &str,
+    ) -> Result<ConsumerGroupResource, ClientError> {
+        self.fetch(Call::new(Method::PUT, group_path(name))).await
     }
 
     /// Deletes a consumer group and detaches its receivers.
@@ -106,11 +107,11 @@ impl RestClient {
         self.call(Call::new(Method::DELETE, group_path(name))).await.map(drop)
     }
 
-    async fn values(&self, path: &str) -> Result<Vec<Value>, ClientError> {
-        match self.call(Call::new(Method::GET, path)).await?.json["value"].take() {
-            Value::Array(values) => Ok(values),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
+    pub(super) async fn resources<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<Vec<T>, ClientError> {
+        Ok(self.fetch::<ResourceList<T>>(Call::new(Method::GET, path)).await?.value)
     }
 }
 

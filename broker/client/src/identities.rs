@@ -1,6 +1,8 @@
 //! Devices and modules in the identity registry (service-protocols.md 2.3, 2.4).
 
 use hyper::Method;
+use ironhub_api::replies::identities::{Device, Identity, Module};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::percent::encode;
@@ -9,19 +11,22 @@ use super::{ClientError, RestClient, Target};
 
 impl RestClient {
     /// Returns a device or module.
-    pub async fn identity(&self, target: Target<'_>) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, path(target))).await?.json)
+    pub async fn identity<D: DeserializeOwned>(
+        &self,
+        target: Target<'_>,
+    ) -> Result<Identity<D>, ClientError> {
+        self.fetch(Call::new(Method::GET, path(target))).await
     }
 
     /// Creates a device or module, or replaces it if it still has this ETag. Returns the new identity.
-    pub async fn put_identity(
+    pub async fn put_identity<D: DeserializeOwned>(
         &self,
         target: Target<'_>,
         identity: &Value,
         etag: Option<&str>,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<Identity<D>, ClientError> {
         let call = Call::new(Method::PUT, path(target)).if_match(etag).json(identity);
-        Ok(self.call(call).await?.json)
+        self.fetch(call).await
     }
 
     /// Deletes a device or module, with any ETag.
@@ -30,12 +35,12 @@ impl RestClient {
     }
 
     /// Returns a device.
-    pub async fn device(&self, id: &str) -> Result<Value, ClientError> {
+    pub async fn device(&self, id: &str) -> Result<Device, ClientError> {
         self.identity(Target::device(id)).await
     }
 
     /// Creates a device from its JSON document, and returns it.
-    pub async fn create_device(&self, id: &str, device: &Value) -> Result<Value, ClientError> {
+    pub async fn create_device(&self, id: &str, device: &Value) -> Result<Device, ClientError> {
         self.put_identity(Target::device(id), device, None).await
     }
 
@@ -44,21 +49,14 @@ impl RestClient {
         &self,
         top: usize,
         after: Option<&str>,
-    ) -> Result<Vec<Value>, ClientError> {
+    ) -> Result<Vec<Device>, ClientError> {
         let after = after.map(|id| format!("&after={}", encode(id))).unwrap_or_default();
-        self.identities(format!("/devices?top={top}{after}")).await
+        self.fetch(Call::new(Method::GET, format!("/devices?top={top}{after}"))).await
     }
 
     /// Lists the modules of a device.
-    pub async fn modules(&self, device: &str) -> Result<Vec<Value>, ClientError> {
-        self.identities(format!("{}/modules", device_path(device))).await
-    }
-
-    async fn identities(&self, path: String) -> Result<Vec<Value>, ClientError> {
-        match self.call(Call::new(Method::GET, path)).await?.json {
-            Value::Array(identities) => Ok(identities),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
+    pub async fn modules(&self, device: &str) -> Result<Vec<Module>, ClientError> {
+        self.fetch(Call::new(Method::GET, format!("{}/modules", device_path(device)))).await
     }
 }
 

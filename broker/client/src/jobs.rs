@@ -1,24 +1,22 @@
 //! Scheduled jobs (service-protocols.md 2.9).
 
 use hyper::Method;
+use ironhub_domain::job::JobView;
 use serde_json::Value;
 
 use super::percent::encode;
-use super::rest::{Call, header_text};
+use super::rest::Call;
 use super::{ClientError, RestClient};
-
-/// Number of jobs in a page.
-const PAGE_JOBS: usize = 1000;
 
 impl RestClient {
     /// Creates a job and returns it.
-    pub async fn create_job(&self, id: &str, job: &Value) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::PUT, job_path(id)).json(job)).await?.json)
+    pub async fn create_job(&self, id: &str, job: &Value) -> Result<JobView, ClientError> {
+        self.fetch(Call::new(Method::PUT, job_path(id)).json(job)).await
     }
 
     /// Returns a job with its progress.
-    pub async fn job(&self, id: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, job_path(id))).await?.json)
+    pub async fn job(&self, id: &str) -> Result<JobView, ClientError> {
+        self.fetch(Call::new(Method::GET, job_path(id))).await
     }
 
     /// Lists all jobs, the newest first, optionally only those of a type or status.
@@ -26,7 +24,7 @@ impl RestClient {
         &self,
         job_type: Option<&str>,
         status: Option<&str>,
-    ) -> Result<Vec<Value>, ClientError> {
+    ) -> Result<Vec<JobView>, ClientError> {
         let mut path = "/jobs/v2/query?".to_owned();
         for (name, value) in [("jobType", job_type), ("jobStatus", status)] {
             if let Some(value) = value {
@@ -35,27 +33,22 @@ impl RestClient {
         }
         let path = path.trim_end_matches(['?', '&']);
         let mut jobs = Vec::new();
-        let mut continuation = String::new();
+        let mut continuation = None;
         loop {
-            let call = Call::new(Method::GET, path)
-                .header("x-ms-max-item-count", PAGE_JOBS.to_string())
-                .header("x-ms-continuation", continuation);
-            let response = self.call(call).await?;
-            match response.json {
-                Value::Array(page) => jobs.extend(page),
-                other => return Err(self.bad_reply(format!("expected a list, found {other}"))),
-            }
-            match header_text(&response.headers, "x-ms-continuation") {
-                Some(next) if !next.is_empty() => continuation = next,
-                Some(_) | None => return Ok(jobs),
+            let (page, next) =
+                self.fetch_page(Call::new(Method::GET, path), continuation.as_deref()).await?;
+            jobs.extend(page);
+            continuation = next;
+            if continuation.is_none() {
+                return Ok(jobs);
             }
         }
     }
 
     /// Cancels a job and returns it.
-    pub async fn cancel_job(&self, id: &str) -> Result<Value, ClientError> {
+    pub async fn cancel_job(&self, id: &str) -> Result<JobView, ClientError> {
         let call = Call::new(Method::POST, format!("{}/cancel", job_path(id)));
-        Ok(self.call(call).await?.json)
+        self.fetch(call).await
     }
 }
 

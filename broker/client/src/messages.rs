@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use hyper::Method;
+use ironhub_api::replies::identities::PurgeResult;
 use serde_json::Value;
 
 use super::rest::{Call, device_path};
@@ -45,12 +46,9 @@ impl RestClient {
     }
 
     /// Deletes all queued messages of a device, and returns their number.
-    pub async fn purge_c2d(&self, id: &str) -> Result<u64, ClientError> {
+    pub async fn purge_c2d(&self, id: &str) -> Result<u32, ClientError> {
         let path = format!("{}/commands", device_path(id));
-        let response = self.call(Call::new(Method::DELETE, path)).await?;
-        response.json["totalMessagesPurged"].as_u64().ok_or_else(|| {
-            self.bad_reply(format!("totalMessagesPurged is missing: {}", response.json))
-        })
+        Ok(self.fetch::<PurgeResult>(Call::new(Method::DELETE, path)).await?.total_messages_purged)
     }
 
     /// Receives the next batch of feedback. Returns `None` if no feedback is available. The hub collects feedback for up

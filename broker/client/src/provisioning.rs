@@ -1,10 +1,15 @@
 //! Enrollments, registrations and linked hubs (docs/features/provisioning.md).
 
 use hyper::Method;
+use ironhub_api::replies::provisioning::{AttemptLog, AuthorityPem, HubLink, ProvisioningStatus};
+use ironhub_domain::provisioning::view::{
+    AttestationView, BulkError, BulkResult, EnrollmentView, RegistrationView,
+};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::percent::encode;
-use super::rest::{Call, header_text};
+use super::rest::Call;
 use super::{ClientError, RestClient};
 
 /// A kind of record of the provisioning service.
@@ -35,7 +40,7 @@ impl Collection {
 
 impl RestClient {
     /// Returns the ID scope, the host name, and the numbers of enrollments and registrations.
-    pub async fn provisioning(&self) -> Result<Value, ClientError> {
+    pub async fn provisioning(&self) -> Result<ProvisioningStatus, ClientError> {
         self.fetch(Call::new(Method::GET, "/provisioning")).await
     }
 
@@ -45,38 +50,37 @@ impl RestClient {
         id: Option<&str>,
         group: Option<&str>,
         top: usize,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<AttemptLog, ClientError> {
         let id = id.map(|id| format!("&registrationId={}", encode(id))).unwrap_or_default();
         let group =
             group.map(|id| format!("&enrollmentGroupId={}", encode(id))).unwrap_or_default();
         self.fetch(Call::new(Method::GET, format!("/provisioning/log?top={top}{id}{group}"))).await
     }
 
-    /// Returns a record without its keys.
-    pub async fn provisioning_record(
+    /// Returns an enrollment or group without its keys.
+    pub async fn enrollment(
         &self,
         collection: Collection,
         id: &str,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<EnrollmentView, ClientError> {
         self.fetch(Call::new(Method::GET, collection.path(id))).await
     }
 
+    /// Returns the state of a registration.
+    pub async fn registration(&self, id: &str) -> Result<RegistrationView, ClientError> {
+        self.fetch(Call::new(Method::GET, Collection::Registrations.path(id))).await
+    }
+
     /// Returns a page of records, and the token of the next one. `group` selects the registrations of one group.
-    pub async fn provisioning_page(
+    pub async fn provisioning_page<T: DeserializeOwned>(
         &self,
         collection: Collection,
         group: Option<&str>,
         continuation: Option<&str>,
-    ) -> Result<(Vec<Value>, Option<String>), ClientError> {
+    ) -> Result<(Vec<T>, Option<String>), ClientError> {
         let path =
             group.map_or_else(|| format!("/{}", collection.name()), |id| collection.path(id));
-        let mut call =
-            Call::new(Method::POST, path + "/query").header("x-ms-max-item-count", "1000");
-        if let Some(token) = continuation {
-            call = call.header("x-ms-continuation", token);
-        }
-        let response = self.call(call).await?;
-        Ok((self.to_list(response.json)?, header_text(&response.headers, "x-ms-continuation")))
+        self.fetch_page(Call::new(Method::POST, path + "/query"), continuation).await
     }
 
     /// Deletes a record, with any ETag.
@@ -93,18 +97,19 @@ impl RestClient {
         &self,
         collection: Collection,
         id: &str,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<AttestationView, ClientError> {
         self.fetch(Call::new(Method::POST, collection.path(id) + "/attestationmechanism")).await
     }
 
-    /// Replaces an enrollment or group if it still has the ETag in `record`. Returns it with its keys.
+    /// Replaces an enrollment or group if it still has this ETag. Returns it with its keys.
     pub async fn update_enrollment(
         &self,
         collection: Collection,
         id: &str,
         record: &Value,
-    ) -> Result<Value, ClientError> {
-        let call = Call::new(Method::PUT, collection.path(id)).if_match(record["etag"].as_str());
+        etag: &str,
+    ) -> Result<EnrollmentView, ClientError> {
+        let call = Call::new(Method::PUT, collection.path(id)).if_match(Some(etag));
         self.fetch(call.json(record)).await
     }
 
@@ -114,10 +119,10 @@ impl RestClient {
         collection: Collection,
         mode: &str,
         records: &[Value],
-    ) -> Result<Vec<Value>, ClientError> {
+    ) -> Result<Vec<BulkError>, ClientError> {
         let body = json!({ "mode": mode, collection.name(): records });
         let call = Call::new(Method::POST, format!("/{}", collection.name())).json(&body);
-        self.to_list(self.fetch::<Value>(call).await?["errors"].take())
+        Ok(self.fetch::<BulkResult>(call).await?.errors)
     }
 
     /// Revokes the certificate with this serial number, or all certificates of a registration. Returns its state.
@@ -125,7 +130,7 @@ impl RestClient {
         &self,
         id: &str,
         serial: Option<&str>,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<RegistrationView, ClientError> {
         let query =
             serial.map(|serial| format!("?serialNumber={}", encode(serial))).unwrap_or_default();
         let path = format!("{}/revoke{query}", Collection::Registrations.path(id));
@@ -134,14 +139,15 @@ impl RestClient {
 
     /// Returns the certificate of the authority that issues device certificates, in PEM.
     pub async fn device_authority(&self) -> Result<String, ClientError> {
-        let json: Value = self.fetch(Call::new(Method::GET, "/provisioning/authority")).await?;
-        let pem = json["certificate"].as_str().map(str::to_owned);
-        pem.ok_or_else(|| self.bad_reply("the certificate is missing"))
+        Ok(self
+            .fetch::<AuthorityPem>(Call::new(Method::GET, "/provisioning/authority"))
+            .await?
+            .certificate)
     }
 
     /// Lists the linked hubs, without their keys.
-    pub async fn linked_hubs(&self) -> Result<Vec<Value>, ClientError> {
-        self.to_list(self.fetch(Call::new(Method::GET, "/provisioning/linkedHubs")).await?)
+    pub async fn linked_hubs(&self) -> Result<Vec<HubLink>, ClientError> {
+        self.fetch(Call::new(Method::GET, "/provisioning/linkedHubs")).await
     }
 
     /// Links a hub, or replaces its link.
@@ -158,13 +164,6 @@ impl RestClient {
     /// Deletes the link to a hub.
     pub async fn unlink_hub(&self, host: &str) -> Result<(), ClientError> {
         self.call(Call::new(Method::DELETE, link_path(host))).await.map(drop)
-    }
-
-    fn to_list(&self, json: Value) -> Result<Vec<Value>, ClientError> {
-        match json {
-            Value::Array(items) => Ok(items),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
     }
 }
 

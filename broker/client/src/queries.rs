@@ -1,6 +1,7 @@
 //! Queries over HTTPS (service-protocols.md 2.7).
 
 use hyper::Method;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::rest::{Call, header_text};
@@ -34,11 +35,22 @@ impl RestClient {
         let response = self.call(call).await?;
         let item_type = header_text(&response.headers, "x-ms-item-type");
         let continuation = header_text(&response.headers, "x-ms-continuation");
-        match response.json {
-            Value::Array(rows) => {
-                Ok(ResultPage { item_type: item_type.unwrap_or_default(), rows, continuation })
-            }
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
+        let rows = serde_json::from_value(response.json).map_err(|error| self.bad_reply(error))?;
+        Ok(ResultPage { item_type: item_type.unwrap_or_default(), rows, continuation })
+    }
+
+    /// Returns up to 1000 items of a list, and the token of the next page.
+    pub(super) async fn fetch_page<T: DeserializeOwned>(
+        &self,
+        mut call: Call,
+        continuation: Option<&str>,
+    ) -> Result<(Vec<T>, Option<String>), ClientError> {
+        if let Some(token) = continuation {
+            call = call.header("x-ms-continuation", token);
         }
+        let response = self.call(call.header("x-ms-max-item-count", "1000")).await?;
+        let next = header_text(&response.headers, "x-ms-continuation");
+        let items = serde_json::from_value(response.json).map_err(|error| self.bad_reply(error))?;
+        Ok((items, next.filter(|token| !token.is_empty())))
     }
 }

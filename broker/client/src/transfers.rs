@@ -1,6 +1,7 @@
 //! Import and export of devices (service-protocols.md 2.10).
 
 use hyper::Method;
+use ironhub_domain::job::TransferView;
 use serde_json::Value;
 
 use super::ClientError;
@@ -9,13 +10,13 @@ use super::rest::{Call, RestClient};
 
 impl RestClient {
     /// Creates an import or export job, and returns it.
-    pub async fn create_transfer(&self, request: &Value) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::POST, "/jobs/create").json(request)).await?.json)
+    pub async fn create_transfer(&self, request: &Value) -> Result<TransferView, ClientError> {
+        self.fetch(Call::new(Method::POST, "/jobs/create").json(request)).await
     }
 
     /// Returns an import or export job.
-    pub async fn transfer(&self, id: &str) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, format!("/jobs/{}", encode(id)))).await?.json)
+    pub async fn transfer(&self, id: &str) -> Result<TransferView, ClientError> {
+        self.fetch(Call::new(Method::GET, format!("/jobs/{}", encode(id)))).await
     }
 
     /// Cancels an import or export job.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use hyper::Method;
+use ironhub_api::replies::identities::MethodResult;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -51,7 +52,7 @@ pub struct MethodRequest {
 impl RestClient {
     /// Returns a twin.
     pub async fn twin(&self, target: Target<'_>) -> Result<Value, ClientError> {
-        Ok(self.call(Call::new(Method::GET, twin_path(target))).await?.json)
+        self.fetch(Call::new(Method::GET, twin_path(target))).await
     }
 
     /// Merges the patch into a twin, or replaces the given sections with `replace`. With `etag`, the update fails if the
@@ -65,15 +66,15 @@ impl RestClient {
     ) -> Result<Value, ClientError> {
         let method = if replace { Method::PUT } else { Method::PATCH };
         let call = Call::new(method, twin_path(target)).if_match(etag).json(patch);
-        Ok(self.call(call).await?.json)
+        self.fetch(call).await
     }
 
-    /// Calls a direct method and returns the response of the device: `{"status": …, "payload": …}`.
+    /// Calls a direct method and returns the response of the device.
     pub async fn invoke(
         &self,
         target: Target<'_>,
         request: &MethodRequest,
-    ) -> Result<Value, ClientError> {
+    ) -> Result<MethodResult, ClientError> {
         let mut body = json!({
             "methodName": request.name,
             "responseTimeoutInSeconds": request.response_timeout.as_secs(),
@@ -85,7 +86,7 @@ impl RestClient {
         let mut call =
             Call::new(Method::POST, format!("{}/methods", twin_path(target))).json(&body);
         call.wait_time = request.response_timeout + request.connect_timeout;
-        Ok(self.call(call).await?.json)
+        self.fetch(call).await
     }
 }
 

@@ -8,8 +8,11 @@
 pub mod backups;
 pub mod cluster;
 pub mod diagnostics;
+pub mod identities;
 pub mod inspection;
 pub mod keys;
+pub mod management;
+pub mod provisioning;
 pub mod status;
 
 use ironhub_domain::ids::NodeId;

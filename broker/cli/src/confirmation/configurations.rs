@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use ironhub_client::{RestClient, Target};
-use ironhub_domain::configuration::{ConfigurationTarget, TargetCondition, TargetSource};
+use ironhub_domain::configuration::{
+    ConfigurationId, ConfigurationRequest, ConfigurationTarget, ConfigurationView, ContentView,
+    TargetCondition, TargetSource,
+};
 use serde_json::{Map, Value};
 
 use super::{Effect, count, count_rows, join};
-use crate::output::text;
 
 const DESIRED: &str = "properties.desired";
 /// Most properties that a sentence names.
@@ -34,10 +36,24 @@ impl Twins {
             Self { source: "devices", noun: "device", condition }
         }
     }
+}
 
-    fn of(configuration: &Value) -> Self {
-        let is_of_modules = !members(&configuration["content"]["moduleContent"]).is_empty();
-        Self::parse(&text(&configuration["targetCondition"]), is_of_modules)
+/// The part of a configuration that affects twins. The default stands for one that does not exist.
+#[derive(Default)]
+struct Rollout {
+    content: Option<ContentView>,
+    condition: String,
+    priority: u32,
+}
+
+impl Rollout {
+    fn of(configuration: &ConfigurationView) -> Self {
+        let ConfigurationView { content, target_condition, priority, .. } = configuration.clone();
+        Self { content: Some(content), condition: target_condition, priority }
+    }
+
+    fn twins(&self) -> Twins {
+        Twins::parse(&self.condition, matches!(self.content, Some(ContentView::Module(_))))
     }
 }
 
@@ -48,22 +64,42 @@ pub(crate) async fn create_job(rest: &RestClient, condition: &str, action: &str)
 }
 
 pub(crate) async fn delete(rest: &RestClient, id: &str) -> Effect {
-    change(rest, &rest.configuration(id).await?, &Value::Null).await
+    change(rest, Some(&rest.configuration(id).await?), &Rollout::default()).await
 }
 
-/// `before` is null for a new configuration, and `after` for one that is deleted.
-pub(crate) async fn change(rest: &RestClient, before: &Value, after: &Value) -> Effect {
-    let old = Twins::of(before);
-    let new = Twins::of(after);
+/// `existing` is `None` for a new configuration.
+pub(crate) async fn put(
+    rest: &RestClient,
+    id: &str,
+    existing: Option<&ConfigurationView>,
+    body: &Value,
+) -> Effect {
+    let request = ConfigurationId::new(id)
+        .and_then(|id| ConfigurationRequest::parse(id, body.to_string().as_bytes()));
+    // The hub explains invalid requests.
+    let Ok(ConfigurationRequest { content, target_condition, priority, .. }) = request else {
+        return Ok(None);
+    };
+    let after = Rollout { content: Some(content.view()), condition: target_condition, priority };
+    change(rest, existing, &after).await
+}
+
+async fn change(
+    rest: &RestClient,
+    existing: Option<&ConfigurationView>,
+    after: &Rollout,
+) -> Effect {
+    let before = &existing.map(Rollout::of).unwrap_or_default();
+    let [old, new] = [before, after].map(Rollout::twins);
     // With another priority, another base deployment can win, which replaces all desired properties of the modules.
-    let rewrites_twins = before["content"] != after["content"]
-        || is_base_deployment(after) && before["priority"] != after["priority"];
+    let rewrites_twins = before.content != after.content
+        || is_base_deployment(after) && before.priority != after.priority;
     if !rewrites_twins && old.condition == new.condition {
         return Ok(None);
     }
     let mut applied = 0;
     let mut staying = 0;
-    if let Some(id) = before["id"].as_str() {
+    if let Some(ConfigurationView { id, .. }) = existing {
         let is_applied = format!("configurations.[[{id}]].status = 'Applied'");
         applied = count_rows(rest, old.source, &is_applied).await?;
         if old.source == new.source {
@@ -129,26 +165,29 @@ fn members(object: &Value) -> Map<String, Value> {
     object.as_object().cloned().unwrap_or_default()
 }
 
-fn is_base_deployment(configuration: &Value) -> bool {
-    let modules = members(&configuration["content"]["modulesContent"]);
-    modules.values().any(|settings| settings.get(DESIRED).is_some())
+fn is_base_deployment(rollout: &Rollout) -> bool {
+    matches!(&rollout.content, Some(ContentView::Modules(modules))
+        if modules.values().any(|settings| settings.get(DESIRED).is_some()))
 }
 
 /// The properties that end with a configuration. Those of a base deployment do not.
-fn list_properties(configuration: &Value) -> BTreeSet<String> {
-    let content = &configuration["content"];
+fn list_properties(rollout: &Rollout) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for (path, value) in
-        members(&content["deviceContent"]).iter().chain(&members(&content["moduleContent"]))
-    {
-        add_leaves(path.strip_prefix(DESIRED).unwrap_or(path), value, &mut names);
-    }
-    for (module, settings) in members(&content["modulesContent"]) {
-        if settings.get(DESIRED).is_none() {
-            let paths =
-                members(&settings).into_iter().map(|(path, _)| path.replacen(DESIRED, &module, 1));
-            names.extend(paths);
+    match &rollout.content {
+        Some(ContentView::Device(paths) | ContentView::Module(paths)) => {
+            for (path, value) in paths {
+                add_leaves(path.strip_prefix(DESIRED).unwrap_or(path), value, &mut names);
+            }
         }
+        Some(ContentView::Modules(modules)) => {
+            for (module, settings) in
+                modules.iter().filter(|(_, settings)| settings.get(DESIRED).is_none())
+            {
+                names
+                    .extend(members(settings).keys().map(|path| path.replacen(DESIRED, module, 1)));
+            }
+        }
+        None => {}
     }
     names
 }

@@ -1,14 +1,16 @@
 //! The effects of commands on identities, on their credentials and on their enrollments.
 
+use ironhub_api::replies::identities::{Device, Identity};
 use ironhub_client::provisioning::Collection;
 use ironhub_client::{ClientError, RestClient, Target};
-use serde_json::Value;
+use ironhub_domain::device::DeviceStatus;
+use ironhub_domain::provisioning::view::{IssuedStatus, RegistrationView};
+use serde_json::{Value, json};
 
 use super::{Effect, PAGES_MAX, count, count_rows, join};
-use crate::output::{list, text};
 
 pub(crate) async fn delete(rest: &RestClient, target: Target<'_>) -> Effect {
-    let identity = rest.identity(target).await?;
+    let identity: Identity = rest.identity(target).await?;
     let children = describe_children_of(rest, target).await?.unwrap_or_default();
     if target.module.is_some() {
         return Ok(Some(format!(
@@ -16,8 +18,7 @@ pub(crate) async fn delete(rest: &RestClient, target: Target<'_>) -> Effect {
         )));
     }
     let modules = count(rest.modules(target.device).await?.len() as u64, "module");
-    let queued = identity["cloudToDeviceMessageCount"].as_u64().unwrap_or_default();
-    let queued = count(queued, "queued message");
+    let queued = count(identity.cloud_to_device_message_count.into(), "queued message");
     Ok(Some(format!(
         "This deletes the device {target} with its keys, its twin, {modules} and {queued}.{children}"
     )))
@@ -31,7 +32,7 @@ pub(crate) async fn disable(rest: &RestClient, ids: &[String]) -> Effect {
             device => devices.push(device?),
         }
     }
-    devices.retain(|device| device["status"] != "disabled");
+    devices.retain(|device| device.details.status == DeviceStatus::Enabled);
     let children = describe_children(rest, &devices).await?.unwrap_or_default();
     let number = count(devices.len() as u64, "device");
     Ok((!devices.is_empty()).then(|| {
@@ -47,7 +48,7 @@ pub(crate) async fn change_credentials(
     target: Target<'_>,
     change: &str,
 ) -> Effect {
-    rest.identity(target).await?;
+    let _exists: Identity = rest.identity(target).await?;
     let children = describe_children_of(rest, target).await?;
     Ok(Some(format!(
         "This {change} of {target}. If it uses an old credential, it is cut off until it has the new one.{}",
@@ -61,9 +62,9 @@ pub(crate) async fn end_gateway(rest: &RestClient, id: &str) -> Effect {
 }
 
 /// For a device that gets other parent `scopes`.
-pub(crate) async fn leave_parent(rest: &RestClient, id: &str, scopes: &Value) -> Effect {
+pub(crate) async fn leave_parent(rest: &RestClient, id: &str, scopes: &[String]) -> Effect {
     let device = rest.device(id).await?;
-    if list(&device, "parentScopes").is_empty() || device["parentScopes"] == *scopes {
+    if device.details.parent_scopes.is_empty() || device.details.parent_scopes == scopes {
         return Ok(None);
     }
     let children = describe_children(rest, &[device]).await?.unwrap_or_default();
@@ -81,11 +82,12 @@ async fn describe_children_of(rest: &RestClient, target: Target<'_>) -> Effect {
 }
 
 /// Counts all levels below these devices. The sentence starts with a space.
-async fn describe_children(rest: &RestClient, devices: &[Value]) -> Effect {
+async fn describe_children(rest: &RestClient, devices: &[Device]) -> Effect {
     /// Each gateway needs two queries.
     const GATEWAYS_MAX: usize = 100;
-    let gateways = devices.iter().filter(|device| device["capabilities"]["iotEdge"] == true);
-    let mut scopes: Vec<Value> = gateways.map(|gateway| gateway["deviceScope"].clone()).collect();
+    let gateways = devices.iter().filter(|device| device.details.capabilities.iot_edge);
+    let mut scopes: Vec<Value> =
+        gateways.map(|gateway| json!(gateway.details.device_scope)).collect();
     let mut children = 0;
     let mut is_partial = false;
     for index in 0..GATEWAYS_MAX {
@@ -115,11 +117,7 @@ pub(crate) async fn purge(rest: &RestClient, id: &str) -> Effect {
 
 /// The hub does not store which authority has issued the certificate of a device.
 pub(crate) async fn end_authority(rest: &RestClient, name: &str, verb: &str) -> Effect {
-    if !rest
-        .certificates()
-        .await?
-        .iter()
-        .any(|authority| text(&authority["name"]).eq_ignore_ascii_case(name))
+    if !rest.certificates().await?.iter().any(|authority| authority.name.eq_ignore_ascii_case(name))
     {
         return Ok(None);
     }
@@ -132,7 +130,7 @@ pub(crate) async fn end_authority(rest: &RestClient, name: &str, verb: &str) -> 
 
 /// For an enrollment or a group that is deleted or disabled.
 pub(crate) async fn end_enrollment(rest: &RestClient, collection: Collection, id: &str) -> Effect {
-    rest.provisioning_record(collection, id).await?;
+    rest.enrollment(collection, id).await?;
     if collection != Collection::Groups {
         return Ok(Some(format!(
             "The device {id} can then no longer register. It keeps its identity."
@@ -157,8 +155,8 @@ pub(crate) async fn change_enrollment(
     id: &str,
     change: EnrollmentChange,
 ) -> Effect {
-    let before = rest.provisioning_record(collection, id).await?;
-    let ends_certificates = change.ends_certificates && before["credentialPolicyName"].is_string();
+    let before = rest.enrollment(collection, id).await?;
+    let ends_certificates = change.ends_certificates && before.credential_policy_name.is_some();
     if !change.replaces_credentials && !ends_certificates {
         return Ok(None);
     }
@@ -166,7 +164,7 @@ pub(crate) async fn change_enrollment(
         Collection::Groups => count_registered(rest, Some(id), |_| true).await?,
         _ => count(1, "device"),
     };
-    let status = text(&before["provisioningStatus"]);
+    let status = before.provisioning_status;
     let credentials = change.replaces_credentials.then(|| format!(
         "This replaces credentials of {id}, which is {status}. Devices with the old ones can no longer register: {devices}."
     ));
@@ -180,7 +178,7 @@ pub(crate) async fn change_enrollment(
 pub(super) async fn count_registered(
     rest: &RestClient,
     group: Option<&str>,
-    is_chosen: impl Fn(&Value) -> bool,
+    is_chosen: impl Fn(&RegistrationView) -> bool,
 ) -> Result<String, ClientError> {
     let mut registered = 0;
     let mut next = None;
@@ -198,8 +196,8 @@ pub(super) async fn count_registered(
 }
 
 pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device: bool) -> Effect {
-    let state = rest.provisioning_record(Collection::Registrations, id).await?;
-    let next_attempt = if with_device || list(&state, "issuedCertificates").is_empty() {
+    let state = rest.registration(id).await?;
+    let next_attempt = if with_device || state.issued_certificates.is_empty() {
         "When the device registers again, it counts as new."
     } else {
         "The device can then neither connect nor register, until you delete its identity. See --with-device."
@@ -207,7 +205,7 @@ pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device
     let mut sentences = vec![format!(
         "This deletes the registration {id}, and revokes the certificates that the hub issued for it. {next_attempt}"
     )];
-    let device = text(&state["deviceId"]);
+    let device = state.device_id.unwrap_or_default();
     if with_device && rest.device(&device).await.is_ok() {
         sentences.extend(delete(rest, Target::device(&device)).await?);
     }
@@ -215,11 +213,11 @@ pub(crate) async fn delete_registration(rest: &RestClient, id: &str, with_device
 }
 
 pub(crate) async fn revoke(rest: &RestClient, id: &str, serial: Option<&str>) -> Effect {
-    let state = rest.provisioning_record(Collection::Registrations, id).await?;
-    let valid = list(&state, "issuedCertificates").iter().filter(|certificate| {
-        let is_chosen = serial
-            .is_none_or(|serial| text(&certificate["serialNumber"]).eq_ignore_ascii_case(serial));
-        is_chosen && (certificate["status"] == "active" || certificate["status"] == "replaced")
+    let state = rest.registration(id).await?;
+    let valid = state.issued_certificates.iter().filter(|certificate| {
+        let is_chosen =
+            serial.is_none_or(|serial| certificate.serial_number.eq_ignore_ascii_case(serial));
+        is_chosen && matches!(certificate.status, IssuedStatus::Active | IssuedStatus::Replaced)
     });
     let valid = valid.count() as u64;
     Ok((valid > 0).then(|| {

@@ -6,23 +6,22 @@ use ironhub_client::blobs::BlobContainer;
 use ironhub_client::{ClientError, RestClient};
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::routing::{EndpointKind, Routing, RoutingView};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::devices::count_registered;
 use super::{Effect, PAGES_MAX, count, count_rows, join};
-use crate::output::text;
 
 const DROPPED: &str = "Messages that match no other route are then acknowledged and dropped.";
 
 /// `key` completes the sentence "This disconnects all clients that use ... the policy".
 pub(crate) async fn end_policy(rest: &RestClient, name: &str, key: &str) -> Effect {
-    let rights = text(&rest.policy(name).await?["rights"]);
+    let rights = rest.policy(name).await?.rights;
     let devices = describe_devices(rest, &rights).await?.unwrap_or_default();
     Ok(Some(format!("This disconnects all clients that use {key} of the policy {name}.{devices}")))
 }
 
 pub(crate) async fn change_rights(rest: &RestClient, name: &str, rights: &str) -> Effect {
-    let before = text(&rest.policy(name).await?["rights"]);
+    let before = rest.policy(name).await?.rights;
     let kept = rights.to_lowercase();
     let lost: Vec<&str> =
         before.split(", ").filter(|right| !kept.contains(&right.to_lowercase())).collect();
@@ -202,7 +201,7 @@ pub(crate) async fn change_settings(
             .then_some("Devices with the old ID scope")
     };
     if let Some(stopped) = stopped {
-        let registered = rest.provisioning().await?["registrations"].as_u64().unwrap_or_default();
+        let registered = rest.provisioning().await?.registrations;
         let devices = count(registered, "registered device");
         sentences.push(format!("{stopped} can no longer register: {devices}."));
     }
@@ -213,7 +212,7 @@ pub(crate) async fn renew_storage_key(rest: &RestClient) -> Effect {
     let configurations = rest.configurations().await?;
     let with_url = configurations
         .iter()
-        .filter(|configuration| configuration["content"].to_string().contains("sig="));
+        .filter(|configuration| json!(configuration.content).to_string().contains("sig="));
     Ok(Some(format!(
         "This ends the connection string of the storage and all its signed URLs. Such a URL is in {}.",
         count(with_url.count() as u64, "configuration")
@@ -243,16 +242,13 @@ pub(crate) async fn delete_blob(container: &mut BlobContainer, name: &str) -> Ef
 }
 
 pub(crate) async fn unlink(rest: &RestClient, host: &str) -> Effect {
-    let is_linked = rest
-        .linked_hubs()
-        .await?
-        .iter()
-        .any(|linked| text(&linked["hostName"]).eq_ignore_ascii_case(host));
+    let is_linked =
+        rest.linked_hubs().await?.iter().any(|linked| linked.host_name.eq_ignore_ascii_case(host));
     if !is_linked {
         return Ok(None);
     }
     let devices = count_registered(rest, None, |registration| {
-        text(&registration["assignedHub"]).eq_ignore_ascii_case(host)
+        registration.assigned_hub.as_ref().is_some_and(|hub| hub.eq_ignore_ascii_case(host))
     });
     Ok(Some(format!(
         "{host} has {} from this hub. They keep their identity there. Enrollments that permit only {host} can then register no device.",

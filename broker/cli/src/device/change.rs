@@ -2,14 +2,16 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use ironhub_api::replies::identities::{Credentials, Device, DeviceDetails};
 use ironhub_client::{RestClient, Target};
+use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::registry::scope::edge_device;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::confirmation::devices;
 use crate::connection::{ConnectionArgs, HubConnection};
 use crate::identity::{self, AuthenticationArgs, ChangeArgs};
-use crate::output::{print_json, text};
+use crate::output::print_json;
 use crate::{CommandError, complain};
 
 /// Number of ancestors in which a cycle is searched. IoT Edge supports five levels.
@@ -113,17 +115,20 @@ pub struct StatusArgs {
 
 pub(super) async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
-    let mut wanted = json!({
+    let mut credentials = Credentials::default();
+    args.authentication.apply(&mut credentials)?;
+    let parent_scope = match &args.parent {
+        Some(parent) => gateway(&hub.rest(), parent).await?.details.device_scope,
+        None => None,
+    };
+    let wanted = json!({
         "deviceId": args.id,
         "capabilities": {"iotEdge": args.edge},
-        "status": if args.disabled { "disabled" } else { "enabled" },
-        "authentication": {"type": "sas"},
+        "status": if args.disabled { DeviceStatus::Disabled } else { DeviceStatus::Enabled },
+        "authentication": credentials,
+        "parentScopes": parent_scope.as_slice(),
     });
-    args.authentication.apply(&mut wanted["authentication"])?;
-    if let Some(parent) = &args.parent {
-        wanted["parentScopes"] = json!([text(&gateway(&hub.rest(), parent).await?["deviceScope"])]);
-    }
-    identity::create(&hub, Target::device(&args.id), &wanted, args.json).await
+    identity::create(&hub, Target::device(&args.id), &wanted, args.disabled, args.json).await
 }
 
 pub(super) async fn update(args: &UpdateArgs) -> Result<(), CommandError> {
@@ -132,9 +137,9 @@ pub(super) async fn update(args: &UpdateArgs) -> Result<(), CommandError> {
             let rest = args.change.connection.rest()?;
             let parent = gateway(&rest, parent).await?;
             refuse_cycle(&rest, &args.id, parent.clone()).await?;
-            Some(json!([parent["deviceScope"]]))
+            Some(Vec::from_iter(parent.details.device_scope))
         }
-        None => args.no_parent.then(|| json!([])),
+        None => args.no_parent.then(Vec::new),
     };
     let is_edge = (args.edge || args.no_edge).then_some(args.edge);
     if scopes.is_none() && is_edge.is_none() && !args.authentication.is_given() {
@@ -149,36 +154,46 @@ pub(super) async fn update(args: &UpdateArgs) -> Result<(), CommandError> {
         let rest = args.change.connection.rest()?;
         args.change.confirmation.ask(devices::end_gateway(&rest, &args.id)).await?;
     }
-    identity::update(Target::device(&args.id), &args.change, &args.authentication, |device| {
-        if let Some(scopes) = &scopes {
-            // Otherwise `deviceScope` would name the parent of a device that is no edge device. The hub keeps the scope of
-            // an edge device.
-            device["deviceScope"] = Value::Null;
-            device["parentScopes"] = scopes.clone();
-        }
-        if let Some(is_edge) = is_edge {
-            device["capabilities"]["iotEdge"] = is_edge.into();
-        }
-    })
+    identity::update(
+        Target::device(&args.id),
+        &args.change,
+        &args.authentication,
+        |device: &mut DeviceDetails| {
+            if let Some(scopes) = &scopes {
+                // Otherwise `deviceScope` would name the parent of a device that is no edge device. The hub keeps the scope of
+                // an edge device.
+                device.device_scope = None;
+                device.parent_scopes.clone_from(scopes);
+            }
+            if let Some(is_edge) = is_edge {
+                device.capabilities.iot_edge = is_edge;
+            }
+        },
+    )
     .await
 }
 
 /// Continues after a device that fails, so that a wrong id does not leave the remaining devices enabled.
-pub(super) async fn set_status(args: &StatusArgs, status: &str) -> Result<(), CommandError> {
+pub(super) async fn set_status(
+    args: &StatusArgs,
+    wanted: DeviceStatus,
+) -> Result<(), CommandError> {
+    let status = wanted.as_str();
     let rest = args.change.connection.rest()?;
-    if status == "disabled" {
+    if wanted == DeviceStatus::Disabled {
         args.change.confirmation.ask(devices::disable(&rest, &args.ids)).await?;
     }
     let mut failed = 0;
     for id in &args.ids {
         let if_match = args.change.if_match.as_deref();
-        let changed = identity::modify(&rest, Target::device(id), if_match, |device| {
-            if args.reason.is_some() || device["status"] != status {
-                device["statusReason"] = json!(args.reason);
-            }
-            device["status"] = status.into();
-            Ok(())
-        });
+        let changed =
+            identity::modify(&rest, Target::device(id), if_match, |device: &mut Device| {
+                if args.reason.is_some() || device.details.status != wanted {
+                    device.details.status_reason.clone_from(&args.reason);
+                }
+                device.details.status = wanted;
+                Ok(())
+            });
         match changed.await {
             Ok(device) if args.change.json => print_json(&device)?,
             Ok(_) => eprintln!("{status} {id}"),
@@ -197,9 +212,9 @@ pub(super) async fn set_status(args: &StatusArgs, status: &str) -> Result<(), Co
 }
 
 /// Returns the IoT Edge device that `--parent` names.
-pub(super) async fn gateway(rest: &RestClient, id: &str) -> Result<Value, CommandError> {
+pub(super) async fn gateway(rest: &RestClient, id: &str) -> Result<Device, CommandError> {
     let device = rest.device(id).await?;
-    if device["capabilities"]["iotEdge"] != true {
+    if !device.details.capabilities.iot_edge {
         return Err(CommandError::Usage(format!(
             "--parent: {id} is not an IoT Edge device; make it one: ironhub device update {id} --edge"
         )));
@@ -210,13 +225,17 @@ pub(super) async fn gateway(rest: &RestClient, id: &str) -> Result<Value, Comman
 async fn refuse_cycle(
     rest: &RestClient,
     id: &str,
-    mut ancestor: Value,
+    mut ancestor: Device,
 ) -> Result<(), CommandError> {
     for _ in 0..ANCESTORS_MAX {
-        if ancestor["deviceId"] == id {
+        if ancestor.device_id == id {
             return Err(CommandError::Usage(format!("--parent: {id} would be its own ancestor")));
         }
-        let Some(next) = edge_device(&text(&ancestor["parentScopes"][0])) else { break };
+        let Some(next) =
+            ancestor.details.parent_scopes.first().and_then(|scope| edge_device(scope))
+        else {
+            break;
+        };
         match rest.device(next.as_str()).await {
             Err(error) if error.is_device_not_found() => break,
             outcome => ancestor = outcome?,

@@ -1,15 +1,15 @@
 //! `ironhub device list`.
 
 use clap::Args;
+use ironhub_api::replies::identities::Device;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
-use serde_json::Value;
 
 use super::change::gateway;
 use super::{is_edge, parent};
 use crate::CommandError;
 use crate::connection::ConnectionArgs;
 use crate::identity::moment;
-use crate::output::text;
+use crate::output::label;
 use crate::resource::Listing;
 
 pub(super) const EXAMPLES: &str = "\
@@ -42,7 +42,7 @@ pub struct ListArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<Device> = Listing {
     heading: &["ID", "STATUS", "CONNECTION", "LAST ACTIVITY", "IOT EDGE", "PARENT"],
     row,
     empty_hint: Some("No devices. Create one: ironhub device create dev1"),
@@ -51,7 +51,7 @@ const LISTING: Listing = Listing {
 pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let scope = match &args.parent {
-        Some(id) => Some(gateway(&rest, id).await?["deviceScope"].take()),
+        Some(id) => Some(gateway(&rest, id).await?.details.device_scope),
         None => None,
     };
     let is_filtered = args.edge || scope.is_some();
@@ -62,8 +62,8 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
         let top = if is_filtered { DEVICE_LIST_MAX } else { left.min(DEVICE_LIST_MAX) };
         let mut page = rest.devices(top, after.as_deref()).await?;
         // A short page is not always the last one, because the hub omits devices that are deleted meanwhile.
-        let Some(last) = page.last().map(|device| text(&device["deviceId"])) else { break };
-        if after.as_deref() >= page[0]["deviceId"].as_str() {
+        let Some(last) = page.last().map(|device| device.device_id.clone()) else { break };
+        if after.as_ref() >= Some(&page[0].device_id) {
             if page.len() < top {
                 break;
             }
@@ -73,9 +73,11 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
             )));
         }
         after = Some(last);
-        page.retain(|device| !args.edge || !is_edge(device).is_empty());
+        page.retain(|device| !args.edge || device.details.capabilities.iot_edge);
         page.retain(|device| {
-            scope.as_ref().is_none_or(|scope| device["parentScopes"][0] == *scope)
+            scope
+                .as_ref()
+                .is_none_or(|scope| device.details.parent_scopes.first() == scope.as_ref())
         });
         page.truncate(left);
         left -= page.len();
@@ -85,14 +87,14 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
 }
 
 /// Empty cells at the end are omitted.
-fn row(device: &Value) -> Vec<String> {
+fn row(device: &Device) -> Vec<String> {
     let mut row = vec![
-        text(&device["deviceId"]),
-        text(&device["status"]),
-        text(&device["connectionState"]),
-        moment(&device["lastActivityTime"]),
-        is_edge(device).to_owned(),
-        parent(device),
+        device.device_id.clone(),
+        label(device.details.status),
+        label(device.connection_state),
+        moment(&device.last_activity_time),
+        is_edge(&device.details).to_owned(),
+        parent(&device.details),
     ];
     while row.pop_if(|last| last.is_empty()).is_some() {}
     row

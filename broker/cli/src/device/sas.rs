@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use clap::Args;
+use ironhub_api::replies::identities::{Credentials, Identity};
 use ironhub_client::Target;
 use ironhub_client::sas::{KeyForm, token};
-use serde_json::Value;
 
 use crate::CommandError;
 use crate::connection::{ConnectionArgs, HubConnection};
 use crate::duration::{expiry, parse_lifetime};
-use crate::output::{println, text};
+use crate::output::{label, println};
+use crate::policy::signing_key;
 
 pub(super) const EXAMPLES: &str = "\
 Give a program access as the device for one day, without the key:
@@ -46,27 +47,24 @@ pub struct SasArgs {
 pub(super) async fn sas(args: &SasArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let rest = hub.rest();
-    let identity =
+    let identity: Identity =
         rest.identity(Target { device: &args.id, module: args.module.as_deref() }).await?;
-    let name = if args.secondary { "secondaryKey" } else { "primaryKey" };
     let key = match &args.policy {
-        Some(policy) => text(&rest.policy(policy).await?[name]),
-        None => own_key(&identity, name)?,
+        Some(policy) => signing_key(rest.policy(policy).await?, args.secondary),
+        None => own_key(&identity.authentication, args.secondary)?,
     };
     let resource = resource(&hub.service.host, &args.id, args.module.as_deref());
     let policy = args.policy.as_deref().unwrap_or_default();
     println(&token(&resource, policy, &key, KeyForm::Decoded, expiry(args.ttl))?)
 }
 
-fn own_key(identity: &Value, name: &str) -> Result<String, CommandError> {
-    let key = text(&identity["authentication"]["symmetricKey"][name]);
-    if key.is_empty() {
-        let kind = text(&identity["authentication"]["type"]);
-        return Err(CommandError::Refused(format!(
+fn own_key(credentials: &Credentials, is_secondary: bool) -> Result<String, CommandError> {
+    credentials.key(is_secondary).map(Into::into).ok_or_else(|| {
+        let kind = label(credentials.kind);
+        CommandError::Refused(format!(
             "identity has no keys (authentication type {kind}): sign with a policy, using --policy"
-        )));
-    }
-    Ok(key)
+        ))
+    })
 }
 
 /// Returns the scope of the token (device-protocols.md 1.2).
@@ -79,7 +77,7 @@ fn resource(host: &str, device: &str, module: Option<&str>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use ironhub_api::replies::identities::AuthenticationType;
 
     use super::*;
 
@@ -91,12 +89,12 @@ mod tests {
 
     #[test]
     fn an_identity_without_keys_cannot_sign() {
-        let sas =
-            json!({"authentication": {"type": "sas", "symmetricKey": {"primaryKey": "a2s="}}});
-        assert_eq!(own_key(&sas, "primaryKey").ok().as_deref(), Some("a2s="));
-        let certificate = json!({"authentication": {"type": "selfSigned",
-            "symmetricKey": {"primaryKey": null}}});
-        let refused = own_key(&certificate, "primaryKey").err().map(|error| error.to_string());
+        let mut sas = Credentials::default();
+        sas.symmetric_key.primary_key = Some("a2s=".into());
+        assert_eq!(own_key(&sas, false).ok().as_deref(), Some("a2s="));
+        let certificate =
+            Credentials { kind: AuthenticationType::SelfSigned, ..Default::default() };
+        let refused = own_key(&certificate, false).err().map(|error| error.to_string());
         assert!(refused.is_some_and(|why| why.contains("selfSigned")));
     }
 }

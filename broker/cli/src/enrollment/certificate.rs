@@ -1,14 +1,13 @@
 //! `ironhub enrollment certificate`: the certificates that the hub issues to devices.
 
 use clap::{Args, Subcommand};
-use ironhub_client::provisioning::Collection;
-use serde_json::Value;
+use ironhub_domain::provisioning::view::IssuedView;
 
 use super::batch::{RequestArgs, create_requests};
 use super::record::IdArgs;
 use crate::confirmation::{Confirmation, devices};
 use crate::connection::ConnectionArgs;
-use crate::output::{println, text};
+use crate::output::{label, println};
 use crate::resource::Listing;
 use crate::{CommandError, hint};
 
@@ -52,11 +51,17 @@ pub(super) struct RevokeArgs {
     confirmation: Confirmation,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<IssuedView> = Listing {
     heading: &["SERIAL", "STATUS", "ISSUED", "EXPIRES"],
     row: |certificate| {
-        let members = ["serialNumber", "status", "issuedDateTimeUtc", "notAfterUtc"];
-        members.map(|name| text(&certificate[name])).into()
+        let IssuedView {
+            serial_number,
+            status,
+            issued_date_time_utc: issued,
+            not_after_utc: expires,
+            ..
+        } = certificate;
+        vec![serial_number.clone(), label(status), issued.iso8601(), expires.iso8601()]
     },
     empty_hint: Some("The hub has issued no certificate to this device."),
 };
@@ -66,9 +71,7 @@ pub(super) async fn run(command: &CertificateCommand) -> Result<(), CommandError
         CertificateCommand::Request(args) => create_requests(args),
         CertificateCommand::List(ListArgs { json, target }) => {
             let rest = target.connection.rest()?;
-            let state = rest.provisioning_record(Collection::Registrations, &target.id).await?;
-            let certificates = state["issuedCertificates"].as_array();
-            LISTING.print(certificates.map_or(&[] as &[Value], Vec::as_slice), *json)
+            LISTING.print(&rest.registration(&target.id).await?.issued_certificates, *json)
         }
         CertificateCommand::Revoke(RevokeArgs {
             serial,

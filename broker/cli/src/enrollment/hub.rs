@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::{Args, Subcommand, value_parser};
+use ironhub_api::replies::provisioning::HubLink;
 use ironhub_client::ServiceConnectionString;
 use ironhub_domain::provisioning::linked_hub::WEIGHT_MAX;
 
@@ -10,7 +11,6 @@ use super::batch::read_text;
 use crate::CommandError;
 use crate::confirmation::{Confirmation, hub as effects};
 use crate::connection::ConnectionArgs;
-use crate::output::text;
 use crate::resource::{ListArgs, Listing, allow_missing, report_deletion};
 
 pub(super) const EXAMPLES: &str = "\
@@ -53,9 +53,9 @@ pub(super) struct DeleteArgs {
     confirmation: Confirmation,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<HubLink> = Listing {
     heading: &["HOST", "POLICY", "WEIGHT"],
-    row: |hub| vec![text(&hub["hostName"]), text(&hub["policy"]), hub["weight"].to_string()],
+    row: |hub| vec![hub.host_name.clone(), hub.policy.clone(), hub.weight.to_string()],
     empty_hint: Some("No linked hubs. All devices are assigned to this hub."),
 };
 

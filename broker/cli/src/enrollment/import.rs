@@ -26,7 +26,7 @@ The file may contain any number of JSON objects and arrays, with enrollments and
 are not linked are removed from the records, so that their devices are assigned to this hub.";
 
 /// The code of the error that a record exists.
-const ALREADY_EXISTS: u64 = 409_201;
+const ALREADY_EXISTS: u32 = 409_201;
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct ImportArgs {
@@ -49,8 +49,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), CommandError> {
     let total = records.len();
     let rest = args.connection.rest()?;
     let status = rest.provisioning().await?;
-    let linked = status["linkedHubs"].as_array().into_iter().flatten();
-    let hubs: Vec<String> = linked.chain([&status["hostName"]]).map(text).collect();
+    let hubs = [status.linked_hubs, vec![status.host_name]].concat();
     let unknown: BTreeSet<String> =
         records.iter_mut().flat_map(|record| remove_unknown_hubs(record, &hubs)).collect();
     for hub in unknown {
@@ -64,7 +63,7 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), CommandError> {
         let effect = format!(
             "This can replace {} with their keys, and enable disabled ones. Devices with other credentials can no longer register: up to {}.",
             count(records.len() as u64, "enrollment"),
-            count(status["registrations"].as_u64().unwrap_or_default(), "registered device"),
+            count(status.registrations, "registered device"),
         );
         args.confirmation.ask(async { Ok(Some(effect)) }).await?;
     }
@@ -79,11 +78,11 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), CommandError> {
         let largest = records.iter().map(|record| record.to_string().len()).max().unwrap_or(1);
         for batch in records.chunks((BULK_BYTES_MAX / 2 / largest).clamp(1, BULK_ITEMS_MAX)) {
             for error in rest.change_enrollments(collection, mode, batch).await? {
-                if error["errorCode"] == ALREADY_EXISTS {
+                if error.error_code == ALREADY_EXISTS {
                     skipped += 1;
                 } else {
                     failed += 1;
-                    eprintln!("{}: {}", name(&error), escape(&text(&error["errorStatus"])));
+                    eprintln!("{}: {}", escape(error.id.as_str()), escape(&error.error_status));
                 }
             }
         }

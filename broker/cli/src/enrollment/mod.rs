@@ -12,6 +12,8 @@ mod status;
 use clap::{Args, Subcommand};
 use ironhub_client::RestClient;
 use ironhub_client::provisioning::Collection;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::CommandError;
 use crate::resource::{ListArgs, Listing};
@@ -80,11 +82,11 @@ pub async fn run(args: &EnrollmentArgs) -> Result<(), CommandError> {
 }
 
 /// Prints all records of a collection, or the registrations of one group.
-async fn print_all(
+async fn print_all<T: Serialize + DeserializeOwned>(
     rest: &RestClient,
     collection: Collection,
     group: Option<&str>,
-    listing: &Listing,
+    listing: &Listing<T>,
     json: bool,
 ) -> Result<(), CommandError> {
     let mut output = listing.pages(json);

@@ -3,13 +3,14 @@
 use clap::{Args, Subcommand};
 use ironhub_client::provisioning::Collection;
 use ironhub_client::{ClientError, RestClient};
+use ironhub_domain::provisioning::view::{AttestationView, EnrollmentView};
 use serde_json::{Value, json};
 
 use super::options::EnrollmentOptions;
 use super::print_all;
 use crate::confirmation::{Confirmation, devices};
 use crate::connection::ConnectionArgs;
-use crate::output::{print_json, println, text};
+use crate::output::{print_json, println};
 use crate::resource::{ListArgs, Listing, allow_missing, report_deletion};
 use crate::{CommandError, hint};
 
@@ -83,7 +84,7 @@ pub(super) struct ShowArgs {
     target: IdArgs,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<EnrollmentView> = Listing {
     heading: &["ID", "STATUS", "CREDENTIAL", "ALLOCATION", "ASSIGNED HUB"],
     row,
     empty_hint: Some("No enrollments. See: ironhub enrollment --help"),
@@ -97,9 +98,9 @@ pub(super) async fn run(
         RecordCommand::Create(args) => create(collection, args).await,
         RecordCommand::Show(ShowArgs { keys, target }) => {
             let rest = target.connection.rest()?;
-            let mut record = rest.provisioning_record(collection, &target.id).await?;
+            let mut record = rest.enrollment(collection, &target.id).await?;
             if *keys {
-                record["attestation"] = rest.attestation(collection, &target.id).await?;
+                record.attestation = rest.attestation(collection, &target.id).await?;
             }
             print_json(&record)
         }
@@ -138,7 +139,7 @@ async fn delete(collection: Collection, args: &IdArgs) -> Result<(), CommandErro
         Collection::Groups => (Collection::Enrollments, "individual enrollment", "enrollment"),
         _ => (Collection::Groups, "enrollment group", "enrollment group"),
     };
-    if !existed && allow_missing(rest.provisioning_record(other, id).await.map(drop))? {
+    if !existed && allow_missing(rest.enrollment(other, id).await.map(drop))? {
         return Err(CommandError::Refused(format!(
             "{id} is an {kind}; to delete it, run: ironhub {command} delete {id}"
         )));
@@ -156,7 +157,7 @@ async fn create(collection: Collection, args: &ChangeArgs) -> Result<(), Command
     let has_keys = record["attestation"]["type"] == "symmetricKey";
     let rest = connection.rest()?;
     if let Some(error) = rest.change_enrollments(collection, "create", &[record]).await?.first() {
-        return Err(CommandError::Refused(text(&error["errorStatus"])));
+        return Err(CommandError::Refused(error.error_status.clone()));
     }
     eprintln!("created {id}");
     match (has_keys, is_group) {
@@ -174,9 +175,12 @@ pub(super) async fn primary_key(
     collection: Collection,
     id: &str,
 ) -> Result<String, CommandError> {
-    let attestation = rest.attestation(collection, id).await?;
-    let key = attestation["symmetricKey"]["primaryKey"].as_str().map(str::to_owned);
-    key.ok_or_else(|| CommandError::Refused(format!("{id} has certificates, not keys")))
+    match rest.attestation(collection, id).await? {
+        AttestationView::SymmetricKey { symmetric_key } => Ok(symmetric_key.primary),
+        AttestationView::X509 { .. } => {
+            Err(CommandError::Refused(format!("{id} has certificates, not keys")))
+        }
+    }
 }
 
 async fn set_status(
@@ -200,9 +204,10 @@ async fn update(
 ) -> Result<(), CommandError> {
     let rest = connection.rest()?;
     for _ in 0..ATTEMPTS_MAX {
-        let mut record = rest.provisioning_record(collection, id).await?;
+        let before = rest.enrollment(collection, id).await?;
+        let mut record = json!(before);
         change(&mut record)?;
-        match rest.update_enrollment(collection, id, &record).await {
+        match rest.update_enrollment(collection, id, &record, &before.etag).await {
             Ok(_) => {
                 eprintln!("{result} {id}");
                 return Ok(());
@@ -214,12 +219,20 @@ async fn update(
     Err(CommandError::Refused(format!("other clients keep changing {id}; try again")))
 }
 
-fn row(record: &Value) -> Vec<String> {
-    vec![
-        text(record.get("enrollmentGroupId").unwrap_or(&record["registrationId"])),
-        text(&record["provisioningStatus"]),
-        text(&record["attestation"]["type"]),
-        record["allocationPolicy"].as_str().unwrap_or("hashed").to_owned(),
-        text(&record["registrationState"]["assignedHub"]),
+fn row(record: &EnrollmentView) -> Vec<String> {
+    let credential = match record.attestation {
+        AttestationView::SymmetricKey { .. } => "symmetricKey",
+        AttestationView::X509 { .. } => "x509",
+    };
+    let hub = record.registration_state.as_ref().and_then(|state| state.assigned_hub.as_deref());
+    let allocation = record.allocation_policy.as_deref().unwrap_or("hashed");
+    [
+        record.id.as_str(),
+        &record.provisioning_status,
+        credential,
+        allocation,
+        hub.unwrap_or_default(),
     ]
+    .map(Into::into)
+    .into()
 }

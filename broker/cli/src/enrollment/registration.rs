@@ -3,12 +3,13 @@
 use clap::{Args, Subcommand};
 use ironhub_client::Target;
 use ironhub_client::provisioning::Collection::Registrations;
+use ironhub_domain::provisioning::view::RegistrationView;
 
 use super::print_all;
 use super::record::IdArgs;
 use crate::CommandError;
 use crate::confirmation::{Confirmation, devices};
-use crate::output::{print_json, text};
+use crate::output::print_json;
 use crate::resource::{self, Listing, allow_missing, report_deletion};
 
 #[derive(Clone, Debug, Subcommand)]
@@ -41,17 +42,16 @@ pub(super) struct DeleteArgs {
     confirmation: Confirmation,
 }
 
-const LISTING: Listing = Listing {
+const LISTING: Listing<RegistrationView> = Listing {
     heading: &["ID", "GROUP", "DEVICE", "HUB", "UPDATED"],
     row: |state| {
-        let members = [
-            "registrationId",
-            "enrollmentGroupId",
-            "deviceId",
-            "assignedHub",
-            "lastUpdatedDateTimeUtc",
-        ];
-        members.map(|name| text(&state[name])).into()
+        vec![
+            state.registration_id.clone(),
+            state.enrollment_group_id.clone().unwrap_or_default(),
+            state.device_id.clone().unwrap_or_default(),
+            state.assigned_hub.clone().unwrap_or_default(),
+            state.last_updated_date_time_utc.iso8601(),
+        ]
     },
     empty_hint: Some("No registrations. To see why devices were refused: ironhub enrollment log"),
 };
@@ -69,7 +69,7 @@ pub(super) async fn run(command: &RegistrationCommand) -> Result<(), CommandErro
             .await
         }
         RegistrationCommand::Show(IdArgs { id, connection }) => {
-            print_json(&connection.rest()?.provisioning_record(Registrations, id).await?)
+            print_json(&connection.rest()?.registration(id).await?)
         }
         RegistrationCommand::Delete(args) => delete(args).await,
     }
@@ -80,19 +80,19 @@ async fn delete(args: &DeleteArgs) -> Result<(), CommandError> {
     let IdArgs { id, connection } = &args.target;
     let rest = connection.rest()?;
     args.confirmation.ask(devices::delete_registration(&rest, id, args.with_device)).await?;
-    let state = match rest.provisioning_record(Registrations, id).await {
-        Err(error) if error.is_not_found() => Default::default(),
-        state => state?,
+    let assignment = match rest.registration(id).await {
+        Ok(state) => state.device_id.zip(state.assigned_hub),
+        Err(error) if error.is_not_found() => None,
+        Err(error) => return Err(error.into()),
     };
-    if let Some(device) = state["deviceId"].as_str().filter(|_| args.with_device) {
-        let hub = &state["assignedHub"];
-        if *hub != rest.provisioning().await?["hostName"] {
+    if let Some((device, hub)) = assignment.filter(|_| args.with_device) {
+        if hub != rest.provisioning().await?.host_name {
             let why = format!(
-                "device {device} is in the hub {hub}; delete it there, and omit --with-device"
+                "device {device} is in the hub {hub:?}; delete it there, and omit --with-device"
             );
             return Err(CommandError::Refused(why));
         }
-        let existed = allow_missing(rest.delete_identity(Target::device(device)).await)?;
+        let existed = allow_missing(rest.delete_identity(Target::device(&device)).await)?;
         report_deletion(&format!("device {device}"), existed);
     }
     let existed = allow_missing(rest.delete_provisioning_record(Registrations, id).await)?;

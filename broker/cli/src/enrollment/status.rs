@@ -1,9 +1,9 @@
 //! `ironhub enrollment status` and `ironhub enrollment log`.
 
 use clap::{Args, value_parser};
-use serde_json::Value;
+use ironhub_api::replies::provisioning::Attempt;
 
-use crate::output::{escape, print_fields, print_json, text};
+use crate::output::{escape, escape_optional, print_fields, print_json};
 use crate::resource::{ListArgs, Listing};
 use crate::{CommandError, hint};
 
@@ -22,11 +22,19 @@ pub(super) struct LogArgs {
     list: ListArgs,
 }
 
-const LOG: Listing = Listing {
+const LOG: Listing<Attempt> = Listing {
     heading: &["TIME", "ID", "RESULT", "ADDRESS", "PROTOCOL", "MESSAGE"],
     row: |entry| {
-        let members = ["time", "registrationId", "result", "address", "protocol", "message"];
-        members.map(|name| escape(&text(&entry[name]))).into()
+        let [id, address, protocol] =
+            [&entry.registration_id, &entry.address, &entry.protocol].map(escape_optional);
+        vec![
+            entry.time.iso8601(),
+            id,
+            escape(&entry.result),
+            address,
+            protocol,
+            escape(&entry.message),
+        ]
     },
     empty_hint: Some("No device has tried to register since the start of the hub."),
 };
@@ -36,15 +44,14 @@ pub(super) async fn show(args: &ListArgs) -> Result<(), CommandError> {
     if args.json {
         return print_json(&status);
     }
-    let linked: Vec<String> = list(&status["linkedHubs"]).iter().map(text).collect();
     print_fields(&[
-        ("enabled", status["enabled"].to_string()),
-        ("host name", text(&status["hostName"])),
-        ("ID scope", text(&status["idScope"])),
-        ("enrollments", status["enrollments"].to_string()),
-        ("groups", status["enrollmentGroups"].to_string()),
-        ("registrations", status["registrations"].to_string()),
-        ("linked hubs", linked.join(", ")),
+        ("enabled", status.enabled.to_string()),
+        ("host name", status.host_name),
+        ("ID scope", status.id_scope),
+        ("enrollments", status.enrollments.to_string()),
+        ("groups", status.enrollment_groups.to_string()),
+        ("registrations", status.registrations.to_string()),
+        ("linked hubs", status.linked_hubs.join(", ")),
     ])
 }
 
@@ -53,17 +60,13 @@ pub(super) async fn log(args: &LogArgs) -> Result<(), CommandError> {
     let rest = args.list.connection.rest()?;
     let log =
         rest.provisioning_log(args.id.as_deref(), args.group.as_deref(), args.limit.into()).await?;
-    let entries: Vec<Value> = list(&log["entries"]).iter().rev().cloned().collect();
+    let entries: Vec<_> = log.entries.into_iter().rev().collect();
     LOG.print(&entries, args.list.json)?;
-    if let Some(fix) = entries.last().and_then(|entry| entry["fix"].as_str()) {
+    if let Some(fix) = entries.last().and_then(|entry| entry.fix.as_deref()) {
         hint(fix);
     }
-    for node in list(&log["missingNodes"]) {
+    for node in log.missing_nodes {
         eprintln!("node {node} did not answer, so its entries are missing");
     }
     Ok(())
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }

@@ -61,7 +61,7 @@ pub async fn run(args: &GatewayArgs) -> Result<(), CommandError> {
             (id, identity)
         }
     };
-    let key = identity["authentication"]["symmetricKey"]["primaryKey"].as_str().unwrap_or_default();
+    let key = identity.authentication.key(false).unwrap_or_default();
     let key = if args.without_key { "" } else { key };
     hint(&format!("Checking the adapter with device {id}. This takes up to a minute."));
     let results = Check::run(&hub, &id, key, &args.program).await;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ironhub_api::replies::identities::{ConnectionState, Device};
 use ironhub_client::{MethodRequest, OutgoingMessage, RestClient, Target};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout};
@@ -110,7 +111,13 @@ impl<'a> Check<'a> {
         }
         match self.program.ask(format!("attach {} {key}", self.id).trim_end()).await {
             Ok(_) => {
-                let connected = self.until("connectionState", &json!("Connected")).await;
+                let connected = self
+                    .until(
+                        "connectionState",
+                        |device| device.connection_state,
+                        ConnectionState::Connected,
+                    )
+                    .await;
                 self.note("attach", connected);
             }
             // Every adapter must support this, so it is not merely missing.
@@ -230,7 +237,9 @@ impl<'a> Check<'a> {
         let expected =
             json!({ "status": 201, "payload": ["reboot", { "deep": { "er": [null] } }] });
         match (answered, response) {
-            (Ok(_), Ok(response)) => self.note("direct method", contains(&response, &expected)),
+            (Ok(_), Ok(response)) => {
+                self.note("direct method", contains(&json!(response), &expected))
+            }
             (Ok(_), Err(error)) => self.note("direct method", Err(error.to_string())),
             (Err(why), _) => self.missing("direct method", why),
         }
@@ -251,7 +260,13 @@ impl<'a> Check<'a> {
             let settled = self.settle(command).await;
             match settled {
                 Ok(effect) => {
-                    let removed = self.until("cloudToDeviceMessageCount", &json!(0)).await;
+                    let removed = self
+                        .until(
+                            "cloudToDeviceMessageCount",
+                            |device| device.cloud_to_device_message_count,
+                            0,
+                        )
+                        .await;
                     self.note(name, effect.and(removed));
                 }
                 Err(why) => self.missing(name, why),
@@ -292,21 +307,32 @@ impl<'a> Check<'a> {
         }
         drop(newer);
         self.program = Program::start(command)?;
-        let disconnected = self.until("connectionState", &json!("Disconnected")).await;
+        let disconnected = self
+            .until(
+                "connectionState",
+                |device| device.connection_state,
+                ConnectionState::Disconnected,
+            )
+            .await;
         self.note("disconnect", disconnected);
         Ok(())
     }
 
     /// Waits until a member of the device's identity has this value.
-    async fn until(&self, member: &str, expected: &Value) -> Result<(), String> {
+    async fn until<T: PartialEq + std::fmt::Debug>(
+        &self,
+        member: &str,
+        read: fn(Device) -> T,
+        expected: T,
+    ) -> Result<(), String> {
         let give_up = Instant::now() + EFFECT_TIMEOUT;
         loop {
-            let device = self.rest.device(self.id).await.map_err(|error| error.to_string())?;
-            if device[member] == *expected {
+            let found = read(self.rest.device(self.id).await.map_err(|error| error.to_string())?);
+            if found == expected {
                 return Ok(());
             }
             if give_up <= Instant::now() {
-                return Err(format!("{member} is {}, expected {expected}", device[member]));
+                return Err(format!("{member} is {found:?}, expected {expected:?}"));
             }
             sleep(POLL_EVERY).await;
         }

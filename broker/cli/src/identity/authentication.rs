@@ -6,8 +6,8 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
+use ironhub_api::replies::identities::{AuthenticationType, Credentials};
 use ironhub_client::certificates::thumbprint;
-use serde_json::{Value, json};
 
 use crate::CommandError;
 use crate::ca::read_certificate;
@@ -52,29 +52,31 @@ impl AuthenticationArgs {
 
     /// Changes the member `authentication` of an identity. The hub generates missing keys, and ignores the credentials of
     /// other types (service-protocols.md 2.4).
-    pub(crate) fn apply(&self, authentication: &mut Value) -> Result<(), CommandError> {
+    pub(crate) fn apply(&self, authentication: &mut Credentials) -> Result<(), CommandError> {
         let Some(method) = self.method()? else { return Ok(()) };
-        for (group, name, value) in [
-            ("symmetricKey", "primaryKey", &self.primary_key),
-            ("symmetricKey", "secondaryKey", &self.secondary_key),
-            ("x509Thumbprint", "primaryThumbprint", &self.primary_thumbprint),
-            ("x509Thumbprint", "secondaryThumbprint", &self.secondary_thumbprint),
+        let Credentials { kind, symmetric_key: keys, x509_thumbprint: thumbprints } =
+            authentication;
+        for (member, value) in [
+            (&mut keys.primary_key, &self.primary_key),
+            (&mut keys.secondary_key, &self.secondary_key),
+            (&mut thumbprints.primary, &self.primary_thumbprint),
+            (&mut thumbprints.secondary, &self.secondary_thumbprint),
         ] {
-            if let Some(value) = value {
-                authentication[group][name] = json!(value);
+            if value.is_some() {
+                member.clone_from(value);
             }
         }
-        let primary = authentication["x509Thumbprint"]["primaryThumbprint"].as_str();
-        if method == Method::Thumbprint && primary.is_none_or(str::is_empty) {
+        if method == Method::Thumbprint && thumbprints.primary.as_deref().is_none_or(str::is_empty)
+        {
             return Err(CommandError::Usage(
                 "set the certificate with --primary-thumbprint HEX|FILE".into(),
             ));
         }
-        authentication["type"] = json!(match method {
-            Method::Key => "sas",
-            Method::Thumbprint => "selfSigned",
-            Method::Ca => "certificateAuthority",
-        });
+        *kind = match method {
+            Method::Key => AuthenticationType::Sas,
+            Method::Thumbprint => AuthenticationType::SelfSigned,
+            Method::Ca => AuthenticationType::CertificateAuthority,
+        };
         Ok(())
     }
 
@@ -120,6 +122,7 @@ fn parse_thumbprint(text: &str) -> Result<String, String> {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -132,14 +135,17 @@ mod tests {
     fn apply(before: &Value, line: &str) -> Result<Value, String> {
         let line =
             Line::try_parse_from(line.split_whitespace()).map_err(|error| error.to_string())?;
-        let mut authentication = before.clone();
+        let mut authentication = serde_json::from_value(before.clone()).unwrap();
         line.options.apply(&mut authentication).map_err(|error| error.to_string())?;
-        Ok(authentication)
+        Ok(json!(authentication))
     }
 
     #[test]
     fn options_change_only_the_credentials_that_they_name() {
-        let keys = json!({"type": "sas", "symmetricKey": {"primaryKey": "p", "secondaryKey": "s"}});
+        let keys = json!({
+            "type": "sas", "symmetricKey": {"primaryKey": "p", "secondaryKey": "s"},
+            "x509Thumbprint": {"primaryThumbprint": null, "secondaryThumbprint": null},
+        });
         assert_eq!(apply(&keys, "x"), Ok(keys.clone()));
         let changed = apply(&keys, "x --secondary-key n").unwrap();
         assert_eq!(changed["symmetricKey"], json!({"primaryKey": "p", "secondaryKey": "n"}));
@@ -158,7 +164,7 @@ mod tests {
             ("x --primary-thumbprint abc", "40 or 64 hex digits"),
             ("x --primary-thumbprint Cargo.toml", "no certificate"),
         ] {
-            let error = apply(&Value::Null, line).unwrap_err();
+            let error = apply(&json!(Credentials::default()), line).unwrap_err();
             assert!(error.contains(part), "{line}: {error}");
         }
     }

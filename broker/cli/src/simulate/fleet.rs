@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ironhub_client::device_http::property_header;
 use ironhub_client::{DeviceConnectionString, RestClient, Trust};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::telemetry::Telemetry;
 use super::transport::Identity;
@@ -110,7 +110,7 @@ async fn account(
         Err(error) => return Err(error.into()),
     };
     let host = rest.account.host.clone();
-    match key(&device) {
+    match device.authentication.key(false) {
         Some(key) => {
             Ok(DeviceConnectionString { host, port: None, device: id.to_owned(), key: key.into() })
         }
@@ -118,11 +118,6 @@ async fn account(
             "{id} has no key; devices with certificates cannot be simulated"
         ))),
     }
-}
-
-fn key(device: &Value) -> Option<&str> {
-    let key = device["authentication"]["symmetricKey"]["primaryKey"].as_str();
-    key.filter(|key| !key.is_empty())
 }
 
 #[cfg(test)]
@@ -156,13 +151,5 @@ mod tests {
         check("s a b a", "duplicate device id a");
         let many: Vec<String> = (0..=DEVICES_MAX).map(|n| n.to_string()).collect();
         check(&format!("s {}", many.join(" ")), "maximum is 500");
-    }
-
-    #[test]
-    fn only_devices_with_keys_can_be_simulated() {
-        let device = |keys: Value| json!({"authentication": {"symmetricKey": keys}});
-        assert_eq!(key(&device(json!({"primaryKey": "a2s="}))), Some("a2s="));
-        assert_eq!(key(&device(json!({"primaryKey": null}))), None);
-        assert_eq!(key(&json!({})), None);
     }
 }

@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use ironhub_client::blobs::{BlobContainer, StorageAccount};
+use ironhub_client::blobs::{BlobContainer, StorageAccount, StorageEntry};
 use ironhub_client::container_name::ContainerName;
 use ironhub_client::{ClientError, Trust};
-use serde_json::{Value, json};
 
 use super::parse_container;
 use crate::CommandError;
@@ -15,7 +14,7 @@ use crate::blob_file::{self, DASH};
 use crate::confirmation::{Confirmation, hub as effects};
 use crate::connection::{ConnectionArgs, HEADING, HubConnection};
 use crate::hub_files::STORAGE_VARIABLE;
-use crate::output::{escape, text};
+use crate::output::escape;
 use crate::resource::{Listing, allow_missing, report_creation, report_deletion};
 
 pub(super) const CONTAINER_EXAMPLES: &str = "\
@@ -134,16 +133,16 @@ pub struct AccountArgs {
     pub storage_connection_string: Option<String>,
 }
 
-const CONTAINERS: Listing = Listing {
+const CONTAINERS: Listing<StorageEntry> = Listing {
     heading: &["NAME", "MODIFIED"],
-    row: |container| vec![text(&container["name"]), text(&container["modified"])],
+    row: |container| vec![container.name.clone(), container.modified.clone()],
     empty_hint: Some("No containers. Create one: ironhub storage container create NAME"),
 };
 
-const BLOBS: Listing = Listing {
+const BLOBS: Listing<StorageEntry> = Listing {
     heading: &["NAME", "BYTES", "MODIFIED"],
     row: |blob| {
-        vec![escape(&text(&blob["name"])), blob["bytes"].to_string(), text(&blob["modified"])]
+        vec![escape(&blob.name), blob.bytes.unwrap_or_default().to_string(), blob.modified.clone()]
     },
     empty_hint: Some("No blobs."),
 };
@@ -228,18 +227,14 @@ async fn upload(
 async fn list(
     mut container: BlobContainer,
     prefix: &str,
-    listing: &Listing,
+    listing: &Listing<StorageEntry>,
     json: bool,
 ) -> Result<(), CommandError> {
     let mut output = listing.pages(json);
     let mut marker = String::new();
     loop {
         let (entries, next) = container.list(prefix, &marker).await?;
-        let items = entries.into_iter().map(|entry| match entry.bytes {
-            Some(bytes) => json!({"name": entry.name, "bytes": bytes, "modified": entry.modified}),
-            None => json!({"name": entry.name, "modified": entry.modified}),
-        });
-        output.add(&items.collect::<Vec<Value>>())?;
+        output.add(&entries)?;
         if next.is_empty() {
             return output.finish();
         }

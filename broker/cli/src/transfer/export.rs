@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use ironhub_domain::job::TransferView;
 use ironhub_domain::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
 use serde_json::{Value, json};
 
@@ -80,7 +81,7 @@ fn request(args: &ExportArgs, uri: &str, blob: &str) -> Value {
     })
 }
 
-fn conclude(args: &ExportArgs, job: &Value) -> Result<(), CommandError> {
+fn conclude(args: &ExportArgs, job: &TransferView) -> Result<(), CommandError> {
     let to_stdout = args.transfer.container_uri.is_none() && args.file == Path::new(DASH);
     if args.transfer.json && !to_stdout {
         return print_json(job);
@@ -90,6 +91,6 @@ fn conclude(args: &ExportArgs, job: &Value) -> Result<(), CommandError> {
     } else {
         "devices and modules"
     };
-    hint(&format!("{} {kinds} exported.", job["processedCount"]));
+    hint(&format!("{} {kinds} exported.", job.processed_count));
     Ok(())
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use ironhub_client::blobs::BlobContainer;
+use ironhub_domain::job::TransferView;
 use ironhub_domain::job::transfer::{
     CONFIGURATION_ERRORS_BLOB, CONFIGURATIONS_BLOB, DEVICES_BLOB, ERRORS_BLOB,
 };
@@ -126,11 +127,11 @@ fn request(uri: &str, blob: &str, include_configurations: bool) -> Value {
 async fn report(
     args: &ImportArgs,
     container: &mut BlobContainer,
-    mut job: Value,
-) -> Result<Value, CommandError> {
+    job: TransferView,
+) -> Result<TransferView, CommandError> {
     let mut lines = LogLines::default();
     let mut errors = Vec::new();
-    let has_failed = job["failedCount"].as_u64() != Some(0);
+    let has_failed = job.failed_count > 0;
     let logs = [
         (ERRORS_BLOB, has_failed),
         (CONFIGURATION_ERRORS_BLOB, has_failed && args.include_configurations),
@@ -150,8 +151,9 @@ async fn report(
             .await?;
     }
     if args.transfer.json {
-        job["errors"] = errors.into();
-        print_json(&job)?;
+        let mut shown = json!(job);
+        shown["errors"] = errors.into();
+        print_json(&shown)?;
     }
     Ok(job)
 }
@@ -187,9 +189,8 @@ fn format_error(error: &Value) -> String {
     escape(&format!("{place}:{identity} {} ({})", text(&error["errorStatus"]), error["errorCode"]))
 }
 
-fn conclude(job: &Value, where_to_look: &str) -> Result<(), CommandError> {
-    let lines = job["processedCount"].as_u64().unwrap_or_default();
-    let failed = job["failedCount"].as_u64().unwrap_or_default();
+fn conclude(job: &TransferView, where_to_look: &str) -> Result<(), CommandError> {
+    let TransferView { processed_count: lines, failed_count: failed, .. } = *job;
     if failed > 0 {
         let why = format!("{failed} of {lines} lines failed{where_to_look}");
         return Err(CommandError::Refused(why));

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use ironhub_client::RestClient;
+use ironhub_domain::job::{JobStatus, TransferView};
 use serde_json::Value;
 
 use crate::CommandError;
-use crate::output::text;
+use crate::job::describe_end;
 
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -17,14 +18,13 @@ pub(super) async fn run_job(
     rest: &RestClient,
     request: &Value,
     doing: &'static str,
-) -> Result<Value, CommandError> {
+) -> Result<TransferView, CommandError> {
     let mut job = rest.create_transfer(request).await?;
-    let id = text(&job["jobId"]);
+    let id = job.job_id.clone();
     let bar = bar(100, doing);
     let ended = loop {
-        bar.set_position(job["progress"].as_u64().unwrap_or_default());
-        let status = text(&job["status"]);
-        if ["completed", "failed", "cancelled"].contains(&status.as_str()) {
+        bar.set_position(job.progress.into());
+        if job.status.is_final() {
             break Ok(());
         }
         tokio::select! {
@@ -38,13 +38,9 @@ pub(super) async fn run_job(
     };
     bar.finish_and_clear();
     ended?;
-    match text(&job["status"]).as_str() {
-        "completed" => Ok(job),
-        status => {
-            let why = text(&job["failureReason"]);
-            let reason = if why.is_empty() { String::new() } else { format!(": {why}") };
-            Err(CommandError::Refused(format!("job {id} {status}{reason}")))
-        }
+    match job.status {
+        JobStatus::Completed => Ok(job),
+        status => Err(describe_end(&format!("job {id}"), status, job.failure_reason)),
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use serde::{Deserialize, Serialize};
 
 use crate::auth::key_mark::KeyMark;
 use crate::error::{HubError, refuse};
@@ -17,11 +18,13 @@ pub(crate) const BASE64: GeneralPurpose = GeneralPurpose::new(
 
 /// The primary and secondary key in base64. Both are always valid, so that one can be replaced while clients use the
 /// other.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SymmetricKeys {
     /// The primary key in base64.
+    #[serde(rename = "primaryKey")]
     pub primary: String,
     /// The secondary key in base64.
+    #[serde(rename = "secondaryKey")]
     pub secondary: String,
 }
 

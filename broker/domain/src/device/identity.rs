@@ -1,6 +1,7 @@
 //! Device identities (service-protocols.md 2.4). They do not contain the connection state, see
 //! [`Presence`](super::Presence).
 
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::auth::SymmetricKeys;
@@ -8,7 +9,8 @@ use crate::ids::DeviceId;
 use crate::time::UnixMs;
 
 /// Whether a device may connect.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum DeviceStatus {
     /// The device may connect.
     #[default]
@@ -34,9 +36,11 @@ impl DeviceStatus {
 
 /// Thumbprints of the certificates with which a device can authenticate: SHA-1 or SHA-256, in hexadecimal, as
 /// registered.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Thumbprints {
+    #[serde(rename = "primaryThumbprint")]
     pub primary: Option<String>,
+    #[serde(rename = "secondaryThumbprint")]
     pub secondary: Option<String>,
 }
 

@@ -30,3 +30,4 @@ pub use record::{Job, JobAction, JobStatistics, TwinJob};
 pub use request::JobRequest;
 pub use status::{DeviceJobStatus, JobStatus, JobType};
 pub use transitions::JobEvent;
+pub use view::{JobView, TransferView};

@@ -1,5 +1,6 @@
 //! Jobs as they are stored.
 
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 use crate::job::id::JobId;
@@ -43,17 +44,18 @@ impl JobAction {
 }
 
 /// `deviceJobStatistics`. Canceled targets are in `devices` only.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobStatistics {
-    /// `deviceCount`: the number of targets.
+    /// The number of targets.
+    #[serde(rename = "deviceCount")]
     pub devices: u64,
-    /// `failedCount`
+    #[serde(rename = "failedCount")]
     pub failed: u64,
-    /// `succeededCount`
+    #[serde(rename = "succeededCount")]
     pub succeeded: u64,
-    /// `runningCount`
+    #[serde(rename = "runningCount")]
     pub running: u64,
-    /// `pendingCount`
+    #[serde(rename = "pendingCount")]
     pub pending: u64,
 }
 

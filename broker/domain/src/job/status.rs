@@ -1,10 +1,13 @@
 //! Types and statuses of jobs (service-protocols.md 2.7, 2.9, 2.10).
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum JobType {
-    /// `scheduleUpdateTwin`
+    #[serde(rename = "scheduleUpdateTwin")]
     UpdateTwin,
-    /// `scheduleDeviceMethod`
+    #[serde(rename = "scheduleDeviceMethod")]
     DeviceMethod,
     /// `export`
     Export,
@@ -35,7 +38,8 @@ impl JobType {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum JobStatus {
     /// `enqueued`: an import or export waits for another one.
     Enqueued,

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::json_text::{omit_nulls, split_object};
+use super::view::RegistrationView;
 use super::{
     Credential, Hubs, JsonText, Refusal, RefusalCause, Registration, RegistrationId, Substatus,
 };
@@ -105,23 +106,26 @@ impl Registration {
     }
 
     /// The members that devices and services see, except the payload.
-    pub(super) fn state_json(&self, hubs: Hubs<'_>) -> Value {
+    pub(super) fn state(&self, hubs: Hubs<'_>) -> RegistrationView {
         let assignment = self.assignment.as_ref();
         let substatus = assignment.map(|assignment| match assignment.substatus {
             Substatus::InitialAssignment => "initialAssignment",
             Substatus::DataMigrated => "deviceDataMigrated",
             Substatus::DataReset => "deviceDataReset",
         });
-        omit_nulls(json!({
-            "registrationId": self.id.as_str(),
-            "status": if assignment.is_some() { "assigned" } else { "assigning" },
-            "substatus": substatus,
-            "assignedHub": assignment.map(|assignment| hubs.host(&assignment.placement.hub)),
-            "deviceId": assignment.map(|assignment| assignment.placement.device.as_str()),
-            "etag": self.etag,
-            "createdDateTimeUtc": self.created.iso8601(),
-            "lastUpdatedDateTimeUtc": self.updated.iso8601(),
-        }))
+        RegistrationView {
+            registration_id: self.id.to_string(),
+            status: if assignment.is_some() { "assigned" } else { "assigning" }.into(),
+            substatus: substatus.map(Into::into),
+            assigned_hub: assignment.map(|assignment| hubs.host(&assignment.placement.hub).into()),
+            device_id: assignment.map(|assignment| assignment.placement.device.to_string()),
+            etag: self.etag.clone(),
+            created_date_time_utc: self.created,
+            last_updated_date_time_utc: self.updated,
+            payload: None,
+            enrollment_group_id: None,
+            issued_certificates: Vec::new(),
+        }
     }
 
     /// The state for the device. The id of an operation that has issued a certificate is the serial number, so that any
@@ -133,7 +137,7 @@ impl Registration {
         operation: Option<&str>,
         authority: Option<&Bytes>,
     ) -> JsonText {
-        let mut state = self.state_json(hubs);
+        let mut state = json!(self.state(hubs));
         let kind = if matches!(credential, Credential::Key(_)) { "symmetricKey" } else { "x509" };
         state[kind] = omit_nulls(json!({ "enrollmentGroupId": self.enrollment.group() }));
         let issued =

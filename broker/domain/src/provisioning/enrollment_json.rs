@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::json_text::omit_nulls;
+use super::view::{AttestationView, EnrollmentView, RecordId};
 use super::{
     AllocationPolicy, AllocationWebhook, Attestation, EnrolledCertificate, Enrollment,
     EnrollmentId, EnrollmentKind, GROUPS_MAX, LINKED_HUBS_MAX, RegistrationId,
@@ -105,7 +106,7 @@ impl Enrollment {
         Ok(enrollment)
     }
 
-    pub fn to_json(&self, secrets: Secrets) -> Value {
+    pub fn view(&self, secrets: Secrets) -> EnrollmentView {
         let policy = POLICIES.iter().find(|(_, policy)| Some(*policy) == self.allocation);
         let webhook = self.webhook.as_ref().map(|webhook| {
             let url = if secrets == Secrets::Omit { webhook.public_url() } else { &webhook.url };
@@ -113,39 +114,42 @@ impl Enrollment {
         });
         let sources: Vec<&str> = self.take_over.iter().map(RegistrationId::as_str).collect();
         let has_twin = self.initial_twin != TwinUpdate::default();
-        omit_nulls(json!({
-            self.id.kind.id_member(): self.id.name.as_str(),
+        let others = omit_nulls(json!({
             "deviceId": self.device_id.as_ref().map(DeviceId::as_str),
             "maxDevices": self.devices_max,
-            "attestation": self.attestation_json(secrets),
-            "provisioningStatus": if self.is_disabled { "disabled" } else { "enabled" },
             "capabilities": { "iotEdge": self.iot_edge },
             "initialTwin": has_twin.then(|| twin_json(&self.initial_twin)),
             "reprovisionPolicy": {
                 "updateHubAssignment": self.updates_hub,
                 "migrateDeviceData": self.migrates_data,
             },
-            "allocationPolicy": policy.map(|(name, _)| name),
             "iotHubs": (!self.hubs.is_empty()).then_some(&self.hubs),
             "iotHubHostName": self.hub,
             "customAllocationDefinition": webhook,
             "optionalDeviceInformation": self.device_information,
-            "credentialPolicyName": self.certificate_policy,
             "takeOver": (!sources.is_empty()).then_some(sources),
-            // Azure's ETags of enrollments contain their quotes.
-            "etag": format!("\"{}\"", self.etag),
             "createdDateTimeUtc": self.created.iso8601(),
             "lastUpdatedDateTimeUtc": self.updated.iso8601(),
-        }))
+        }));
+        EnrollmentView {
+            id: RecordId::new(self.id.kind, self.id.name.as_str()),
+            attestation: self.attestation_view(secrets),
+            provisioning_status: if self.is_disabled { "disabled" } else { "enabled" }.into(),
+            allocation_policy: policy.map(|(name, _)| (*name).into()),
+            credential_policy_name: self.certificate_policy.clone(),
+            registration_state: None,
+            // Azure's ETags of enrollments contain their quotes.
+            etag: format!("\"{}\"", self.etag),
+            others,
+        }
     }
 
     /// The member `attestation`. Certificates appear only with their `info`, as in Azure.
-    pub fn attestation_json(&self, secrets: Secrets) -> Value {
+    pub fn attestation_view(&self, secrets: Secrets) -> AttestationView {
         let x509 = match &self.attestation {
             Attestation::Keys(keys) => {
                 let keys = if secrets == Secrets::Omit { &SymmetricKeys::default() } else { keys };
-                let keys = json!({ "primaryKey": keys.primary, "secondaryKey": keys.secondary });
-                return json!({ "type": "symmetricKey", "symmetricKey": keys });
+                return AttestationView::SymmetricKey { symmetric_key: keys.clone() };
             }
             Attestation::Certificates { primary, secondary } => {
                 let both = json!({
@@ -159,7 +163,7 @@ impl Enrollment {
                 json!({ "caReferences": omit_nulls(both) })
             }
         };
-        json!({ "type": "x509", "x509": x509 })
+        AttestationView::X509 { x509 }
     }
 }
 

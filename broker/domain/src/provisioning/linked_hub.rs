@@ -35,12 +35,7 @@ pub struct LinkedHub {
     pub weight: u32,
 }
 
-impl LinkedHub {
-    /// The JSON for operators, without the key.
-    pub fn to_json(&self) -> Value {
-        json!({ "hostName": self.host, "policy": self.policy, "weight": self.weight })
-    }
-}
+impl LinkedHub {}
 
 /// Omits the key, so that it cannot appear in logs.
 impl fmt::Debug for LinkedHub {

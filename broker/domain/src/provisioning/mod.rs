@@ -18,6 +18,7 @@ pub mod service_api;
 #[cfg(test)]
 mod tests;
 mod throttle;
+pub mod view;
 pub mod webhook;
 
 pub use allocation::{Allocation, HubName, Hubs, Placement};

@@ -1,9 +1,10 @@
 //! The requests of services: enrollments, bulk operations, queries and registration states.
 
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::enrollment_json::{read_id, read_root};
 use super::json_text::{parse_object, split_object};
+use super::view::{BulkError, BulkResult, IssuedStatus, IssuedView, RecordId, RegistrationView};
 use super::{
     CertificateParser, CertificateStatus, ENROLLMENT_BYTES_MAX, Enrollment, EnrollmentId,
     EnrollmentKind, Hubs, Registration,
@@ -102,15 +103,13 @@ fn read_item(
 }
 
 /// The response to a bulk request, from the ids and errors of the items that failed.
-pub fn bulk_json(kind: EnrollmentKind, errors: &[(String, HubError)]) -> Value {
-    let errors = errors.iter().map(|(id, error)| {
-        json!({
-            kind.id_member(): id,
-            "errorCode": error.code().number,
-            "errorStatus": error.client_message(),
-        })
+pub fn bulk_result(kind: EnrollmentKind, errors: &[(String, HubError)]) -> BulkResult {
+    let errors = errors.iter().map(|(id, error)| BulkError {
+        id: RecordId::new(kind, id),
+        error_code: error.code().number,
+        error_status: error.client_message(),
     });
-    json!({ "isSuccessful": errors.len() == 0, "errors": errors.collect::<Vec<_>>() })
+    BulkResult { is_successful: errors.len() == 0, errors: errors.collect() }
 }
 
 /// Checks that a query selects everything. Azure documents no other queries.
@@ -127,34 +126,24 @@ pub fn check_query(body: &[u8]) -> Result<(), HubError> {
 
 impl Registration {
     /// The state for services, with the group and the issued certificates, which Azure does not show.
-    pub fn service_json(&self, hubs: Hubs<'_>, now: UnixMs) -> Value {
-        let mut state = self.state_json(hubs);
-        if let Some(Ok(payload)) =
-            self.payload().map(|payload| serde_json::from_str::<Value>(&payload.0))
-        {
-            state["payload"] = payload;
-        }
-        if let Some(group) = self.enrollment.group() {
-            state["enrollmentGroupId"] = group.into();
-        }
-        let certificates = self.certificates.iter().map(|certificate| {
-            let status = match certificate.status {
-                CertificateStatus::Active if certificate.expires < now => "expired",
-                CertificateStatus::Active => "active",
-                CertificateStatus::Replaced => "replaced",
-                CertificateStatus::Revoked => "revoked",
-            };
-            json!({
-                "serialNumber": certificate.serial,
-                "sha256Thumbprint": certificate.sha256,
-                "issuedDateTimeUtc": certificate.issued.iso8601(),
-                "notAfterUtc": certificate.expires.iso8601(),
-                "status": status,
-            })
+    pub fn view(&self, hubs: Hubs<'_>, now: UnixMs) -> RegistrationView {
+        let certificates = self.certificates.iter().map(|certificate| IssuedView {
+            serial_number: certificate.serial.clone(),
+            sha256_thumbprint: certificate.sha256.clone(),
+            issued_date_time_utc: certificate.issued,
+            not_after_utc: certificate.expires,
+            status: match certificate.status {
+                CertificateStatus::Active if certificate.expires < now => IssuedStatus::Expired,
+                CertificateStatus::Active => IssuedStatus::Active,
+                CertificateStatus::Replaced => IssuedStatus::Replaced,
+                CertificateStatus::Revoked => IssuedStatus::Revoked,
+            },
         });
-        if !self.certificates.is_empty() {
-            state["issuedCertificates"] = certificates.collect();
+        RegistrationView {
+            payload: self.payload().and_then(|payload| serde_json::from_str(&payload.0).ok()),
+            enrollment_group_id: self.enrollment.group().map(Into::into),
+            issued_certificates: certificates.collect(),
+            ..self.state(hubs)
         }
-        state
     }
 }

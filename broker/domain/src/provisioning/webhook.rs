@@ -46,7 +46,7 @@ impl WebhookCall<'_> {
         let is_group = enrollment.id.group().is_some();
         let member = if is_group { "enrollmentGroup" } else { "individualEnrollment" };
         let context = JsonText::extend(&context, "payload", self.payload);
-        let request = json!({ member: enrollment.to_json(Secrets::Omit), "linkedHubs": hubs });
+        let request = json!({ member: enrollment.view(Secrets::Omit), "linkedHubs": hubs });
         JsonText::extend(&request, "deviceRuntimeContext", Some(&context))
     }
 

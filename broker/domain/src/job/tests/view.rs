@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use serde::Deserialize;
 use serde_json::json;
 
 use super::*;
@@ -17,6 +18,7 @@ fn job_has_the_format_of_the_sdks() {
             "runningCount": 0, "pendingCount": 0},
     });
     assert_eq!(twin.json(), expected);
+    assert_eq!(json!(JobView::deserialize(&expected).unwrap()), expected);
     assert_eq!(twin.operation(), "queueJob");
 
     let method = job(METHOD, 0).after(JobEvent::Fail { reason: "why".into() }, UnixMs(1)).unwrap();
@@ -31,6 +33,7 @@ fn job_has_the_format_of_the_sdks() {
             "runningCount": 0, "pendingCount": 0},
     });
     assert_eq!(method.json(), expected);
+    assert_eq!(json!(JobView::deserialize(&expected).unwrap()), expected);
     expected["statusMessage"] = "more".into();
     let method = Job { status_message: Some("more".into()), ..method };
     assert_eq!((method.json(), method.operation()), (expected, "failJob"));

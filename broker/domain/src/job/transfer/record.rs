@@ -6,6 +6,7 @@ use crate::error::{HubError, truncate};
 use crate::job::id::JobId;
 use crate::job::status::JobStatus;
 use crate::job::transfer::request::{TransferDirection, TransferRequest};
+use crate::job::view::TransferView;
 use crate::limits::{JOB_HISTORY_MS, JOB_REASON_CHARS_MAX, TRANSFERS_MAX};
 use crate::time::UnixMs;
 
@@ -115,8 +116,8 @@ impl TransferJob {
         Ok(self)
     }
 
-    /// The JSON for services: JobProperties of Azure IoT Hub, with `processedCount` and `failedCount`. URIs of
-    /// containers do not include the SAS, so that reading a job does not give access to them.
+    /// The job as a [`TransferView`]. URIs of containers do not include the SAS, so that reading a job does not give access
+    /// to them.
     pub fn json(&self) -> Value {
         let (input, output, input_blob, output_blob, without_keys) = match &self.request.direction {
             TransferDirection::Export { output, blob, without_keys } => {
@@ -126,24 +127,24 @@ impl TransferJob {
                 (Some(input), output, Some(blob), None, false)
             }
         };
-        json!({
-            "jobId": self.id.as_str(),
-            "type": self.request.direction.job_type().as_str(),
-            "status": self.status.as_str(),
-            "progress": self.progress,
-            "processedCount": self.done + self.configurations_done,
-            "failedCount": self.failed,
-            "startTimeUtc": self.started.unwrap_or(self.created).iso8601(),
-            "endTimeUtc": self.end.map(UnixMs::iso8601),
-            "failureReason": self.failure_reason,
-            "inputBlobContainerUri": input.map(|container| container.address()),
-            "outputBlobContainerUri": output.address(),
-            "inputBlobName": input_blob,
-            "outputBlobName": output_blob,
-            "excludeKeysInExport": without_keys,
-            "storageAuthenticationType": "keyBased",
-            "includeConfigurations": self.request.configurations.is_some(),
-            "configurationsBlobName": self.request.configurations,
+        json!(TransferView {
+            job_id: self.id.to_string(),
+            kind: self.request.direction.job_type(),
+            status: self.status,
+            progress: self.progress,
+            processed_count: self.done + self.configurations_done,
+            failed_count: self.failed,
+            start_time_utc: self.started.unwrap_or(self.created),
+            end_time_utc: self.end,
+            failure_reason: self.failure_reason.clone(),
+            input_blob_container_uri: input.map(|container| container.address().into()),
+            output_blob_container_uri: output.address().into(),
+            input_blob_name: input_blob.cloned(),
+            output_blob_name: output_blob.cloned(),
+            exclude_keys_in_export: without_keys,
+            storage_authentication_type: "keyBased".into(),
+            include_configurations: self.request.configurations.is_some(),
+            configurations_blob_name: self.request.configurations.clone(),
         })
     }
 

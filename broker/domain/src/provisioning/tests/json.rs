@@ -26,12 +26,13 @@ fn an_enrollment_that_is_read_and_sent_back_keeps_its_secrets() {
     let keys = json!({"attestation": {"type": "symmetricKey"}});
     for json in [full(), keys] {
         let stored = read(Individual, "d", &json).unwrap().complete(None, &fresh());
-        let visible = stored.to_json(Secrets::Omit);
+        let visible = json!(stored.view(Secrets::Omit));
+        assert_eq!(serde_json::from_value(visible.clone()).ok(), Some(stored.view(Secrets::Omit)));
         let text = visible.to_string();
         assert!(!text.contains(&key(100)) && !text.contains("secret"), "{text}");
         let other = Fresh { keys: super::keys(200), ..fresh() };
         let again = read(Individual, "D", &visible).unwrap().complete(Some(&stored), &other);
-        assert_eq!(again.to_json(Secrets::Include), stored.to_json(Secrets::Include));
+        assert_eq!(again.view(Secrets::Include), stored.view(Secrets::Include));
         assert_eq!(again, stored);
     }
 }

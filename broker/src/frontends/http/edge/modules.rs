@@ -10,13 +10,12 @@ use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::PutMode;
-use serde_json::Value;
 
 use super::target;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::service::module_json;
-use crate::frontends::http::service::request::{if_match, json_reply, no_content};
+use crate::frontends::http::service::request::{if_match, no_content, typed_reply};
 
 pub(super) struct PutBody {
     auth_chain: String,
@@ -58,7 +57,7 @@ pub(super) async fn put(
     let hub = &context.router;
     hub.call(CountOwnChange { device: wanted.device.clone() }).await?;
     let module = hub.call(PutModule { mode, request: wanted }).await?;
-    Ok(json_reply(&module_json::write(&module)))
+    typed_reply(&module_json::write(&module))
 }
 
 /// `POST …/getModuleOnBehalfOf`.
@@ -70,7 +69,7 @@ pub(super) async fn get(
     let device = below(gateway, &request.auth_chain, context).await?;
     let module = ModuleId::new(&request.module_id).map_err(HubError::from)?;
     let module = context.router.call(GetModule { device, module }).await?;
-    Ok(json_reply(&module_json::write(&module)))
+    typed_reply(&module_json::write(&module))
 }
 
 /// `POST …/getModulesOnTargetDevice`.
@@ -81,7 +80,7 @@ pub(super) async fn list(
 ) -> Result<Reply, HttpError> {
     let device = below(gateway, auth_chain, context).await?;
     let modules = context.router.call(ListModules { device }).await?;
-    Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
+    typed_reply(&Vec::from_iter(modules.iter().map(module_json::write)))
 }
 
 /// `POST …/deleteModuleOnBehalfOf`.

@@ -1,6 +1,7 @@
 //! The scope of a gateway: identities with their keys, which `$edgeHub` needs to authenticate its clients.
 
 use http::request::Parts;
+use ironhub_api::replies::identities::Credentials;
 use ironhub_api::requests::edge::{ReadScope, ReadScopeIdentity};
 use ironhub_api::views::ScopeIdentities;
 use ironhub_domain::HubError;
@@ -15,7 +16,6 @@ use serde_json::{Value, json};
 use super::target;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::service::device_json::authentication_json;
 use crate::frontends::http::service::request::json_reply;
 
 /// Default page size, the same as in IoT Edge.
@@ -164,7 +164,7 @@ fn device_json(device: &DeviceIdentity) -> Value {
         "generationId": device.generation,
         "status": device.status.as_str(),
         "capabilities": {"iotEdge": device.iot_edge},
-        "authentication": authentication_json(&device.authentication),
+        "authentication": Credentials::from(&device.authentication),
         "deviceScope": device.device_scope,
         "parentScopes": device.parent_scopes,
     })
@@ -175,7 +175,7 @@ fn module_json(module: &ModuleIdentity) -> Value {
         "moduleId": module.id.as_str(),
         "deviceId": module.device.as_str(),
         "generationId": module.generation,
-        "authentication": authentication_json(&module.authentication),
+        "authentication": Credentials::from(&module.authentication),
     })
 }
 

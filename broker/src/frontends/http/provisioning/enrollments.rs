@@ -9,16 +9,16 @@ use ironhub_domain::console::Role;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::provisioning::EnrollmentKind::{self, Group, Individual};
 use ironhub_domain::provisioning::service_api::{
-    BULK_BYTES_MAX, EnrollmentChange, bulk_json, read_bulk, read_enrollment,
+    BULK_BYTES_MAX, EnrollmentChange, bulk_result, read_bulk, read_enrollment,
 };
 use ironhub_domain::provisioning::{
     Attestation, CertificateParser, ENROLLMENT_BYTES_MAX, EnrollmentId, RegistrationId, Secrets,
 };
 use ironhub_domain::registry::{IfMatch, PutMode};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::pages::{self, Slice};
-use super::registrations::state_json;
+use super::registrations;
 use crate::frontends::http::audit::Batch;
 use crate::frontends::http::body::read_large;
 use crate::frontends::http::console::roles::Visit;
@@ -27,7 +27,7 @@ use crate::frontends::http::operation::{
     Call, Content, DONE, Json, KeysOf, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE,
     Subject,
 };
-use crate::frontends::http::service::request::{if_match, json_reply, no_content};
+use crate::frontends::http::service::request::{if_match, json_reply, no_content, typed_reply};
 use crate::net::x509::{UploadError, parse_enrolled, parse_signing};
 use crate::router::Router;
 
@@ -209,7 +209,7 @@ async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> 
     let errors: Vec<_> =
         join_all(results.collect::<Vec<_>>()).await.into_iter().flatten().collect();
     let batch = Batch::new(ids, errors.iter().map(|(id, _)| id.clone()).collect());
-    Ok(batch.attach(json_reply(&bulk_json(kind, &errors))))
+    Ok(batch.attach(typed_reply(&bulk_result(kind, &errors))?))
 }
 
 async fn get(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
@@ -253,7 +253,7 @@ async fn delete(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError
 async fn attestation(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     let id = read_id(kind, call.id())?;
     let view = call.context.router.call(GetEnrollment { id }).await?;
-    Ok(json_reply(&view.enrollment.attestation_json(Secrets::Include)))
+    typed_reply(&view.enrollment.attestation_view(Secrets::Include))
 }
 
 fn read_id(kind: EnrollmentKind, text: &str) -> Result<EnrollmentId, HubError> {
@@ -271,9 +271,10 @@ fn choose_parser(kind: EnrollmentKind) -> CertificateParser {
 }
 
 fn to_json(view: &EnrollmentView, secrets: Secrets, router: &Router) -> Value {
-    let mut json = view.enrollment.to_json(secrets);
-    if let Some(registration) = &view.registration {
-        json["registrationState"] = state_json(registration, router);
-    }
-    json
+    let mut shown = view.enrollment.view(secrets);
+    shown.registration_state = view
+        .registration
+        .as_ref()
+        .map(|registration| registrations::describe(registration, router));
+    json!(shown)
 }

@@ -4,6 +4,9 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use futures_util::{StreamExt, stream};
+use ironhub_api::replies::provisioning::{
+    Attempt, AttemptLog, AuthorityPem, HubLink, ProvisioningStatus,
+};
 use ironhub_api::requests::provisioning::{
     CountProvisioning, DeleteLinkedHub, GetDeviceAuthority, GetRegistration, PutLinkedHub,
     RegistrationAttempt,
@@ -13,7 +16,6 @@ use ironhub_domain::console::Role;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::provisioning::linked_hub::read_link;
 use ironhub_domain::provisioning::{EnrollmentId, EnrollmentKind, LinkedHub, RegistrationId};
-use serde_json::{Value, json};
 
 use crate::client::ServiceConnectionString;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
@@ -22,7 +24,7 @@ use crate::frontends::http::operation::{
     Access, Call, DONE, Json, List, OBJECT, OWNER, Operation, Path, Policy, READ, Subject,
 };
 use crate::frontends::http::service::devices::top;
-use crate::frontends::http::service::request::{json_reply, no_content, parameter};
+use crate::frontends::http::service::request::{no_content, parameter, typed_reply};
 use crate::router::Router;
 
 const READER: Access = Policy(READ, Path("provisioning"));
@@ -93,16 +95,16 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let counts = router.call(CountProvisioning {}).await?;
-    let linked = router.linked_hubs();
-    Ok(json_reply(&json!({
-        "enabled": router.live_settings().load().provisioning.is_enabled,
-        "idScope": router.live_settings().load().provisioning.id_scope,
-        "hostName": router.hubs(&[]).own,
-        "enrollments": counts.enrollments,
-        "enrollmentGroups": counts.groups,
-        "registrations": counts.registrations,
-        "linkedHubs": linked.iter().map(|hub| &hub.host).collect::<Vec<_>>(),
-    })))
+    let settings = router.live_settings().load().provisioning.clone();
+    typed_reply(&ProvisioningStatus {
+        enabled: settings.is_enabled,
+        id_scope: settings.id_scope,
+        host_name: router.hubs(&[]).own.into(),
+        enrollments: counts.enrollments,
+        enrollment_groups: counts.groups,
+        registrations: counts.registrations,
+        linked_hubs: router.linked_hubs().iter().map(|hub| hub.host.clone()).collect(),
+    })
 }
 
 async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -121,10 +123,10 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
         let found = stream::iter(checks).buffered(READS_MAX).filter_map(std::future::ready);
         attempts = Box::pin(found).take(max).collect().await;
     }
-    let entries: Vec<Value> =
-        attempts.iter().map(|(node, attempt)| attempt_json(*node, attempt)).collect();
-    let missing: Vec<NodeId> = missing.iter().map(|missing| missing.node).collect();
-    Ok(json_reply(&json!({ "entries": entries, "missingNodes": missing })))
+    typed_reply(&AttemptLog {
+        entries: attempts.iter().map(|(node, attempt)| describe_attempt(*node, attempt)).collect(),
+        missing_nodes: missing.iter().map(|missing| missing.node).collect(),
+    })
 }
 
 /// An attempt belongs to a group if its refusal names the group, or if the group has registered the device.
@@ -140,23 +142,23 @@ async fn keep_of_group(
     (registration.enrollment == *group).then_some(entry)
 }
 
-fn attempt_json(node: NodeId, attempt: &RegistrationAttempt) -> Value {
+fn describe_attempt(node: NodeId, attempt: &RegistrationAttempt) -> Attempt {
     let RegistrationAttempt { time, id, client, result } = attempt;
     let (label, message, fix) = match result {
         Ok(text) => ("assigned", text, None),
         Err(refusal) => (refusal.cause.label(), &refusal.detail, Some(refusal.cause.fix())),
     };
-    json!({
-        "time": time.iso8601(),
-        "node": node,
-        "registrationId": id.as_ref().map(RegistrationId::as_str),
-        "result": label,
-        "problem": result.is_err(),
-        "message": message,
-        "fix": fix,
-        "address": client.map(|client| client.address.ip().to_canonical().to_string()),
-        "protocol": client.map(|client| client.protocol.label()),
-    })
+    Attempt {
+        time: *time,
+        node,
+        registration_id: id.as_ref().map(ToString::to_string),
+        result: label.into(),
+        problem: result.is_err(),
+        message: message.clone(),
+        fix: fix.map(Into::into),
+        address: client.map(|client| client.address.ip().to_canonical().to_string()),
+        protocol: client.map(|client| client.protocol.label().into()),
+    }
 }
 
 /// During a renewal, the text also contains the old certificate.
@@ -165,7 +167,7 @@ async fn authority(call: Call<'_>) -> Result<Reply, HttpError> {
     let current = router.call(GetDeviceAuthority {}).await?;
     let old = router.device_issuer().and_then(|issuer| issuer.old_certificate().cloned());
     let pem: String = [current].iter().chain(&old).map(|der| to_pem(der)).collect();
-    Ok(json_reply(&json!({ "certificate": pem })))
+    typed_reply(&AuthorityPem { certificate: pem })
 }
 
 fn to_pem(der: &[u8]) -> String {
@@ -176,7 +178,11 @@ fn to_pem(der: &[u8]) -> String {
 
 async fn list_links(call: Call<'_>) -> Result<Reply, HttpError> {
     let linked = call.context.router.linked_hubs();
-    Ok(json_reply(&linked.iter().map(LinkedHub::to_json).collect()))
+    typed_reply(&Vec::from_iter(linked.iter().map(describe_link)))
+}
+
+fn describe_link(hub: &LinkedHub) -> HubLink {
+    HubLink { host_name: hub.host.clone(), policy: hub.policy.clone(), weight: hub.weight }
 }
 
 async fn link(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -191,9 +197,9 @@ async fn link(call: Call<'_>) -> Result<Reply, HttpError> {
     }
     let host = host.to_ascii_lowercase();
     let hub = LinkedHub { host, port: port.map(u32::from), policy, key, weight };
-    let json = hub.to_json();
+    let link = describe_link(&hub);
     call.context.router.call(PutLinkedHub { hub }).await?;
-    Ok(json_reply(&json))
+    typed_reply(&link)
 }
 
 async fn unlink(call: Call<'_>) -> Result<Reply, HttpError> {

@@ -4,9 +4,10 @@ use ironhub_api::requests::provisioning::{
     DeleteRegistration, GetRegistration, ListRegistrations, RevokeCertificates,
 };
 use ironhub_domain::console::Role;
+use ironhub_domain::provisioning::view::RegistrationView;
 use ironhub_domain::provisioning::{Registration, RegistrationId};
 use ironhub_domain::registry::IfMatch;
-use serde_json::Value;
+use serde_json::json;
 
 use super::pages::{self, Slice};
 use crate::clock;
@@ -14,7 +15,7 @@ use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, Content, DONE, Json, List, Operation, Path, Policy, READ, READ_WRITE, Subject,
 };
-use crate::frontends::http::service::request::{if_match, json_reply, no_content, parameter};
+use crate::frontends::http::service::request::{if_match, no_content, parameter, typed_reply};
 use crate::router::Router;
 
 const READER: Access = Policy(READ, Path("registrations"));
@@ -73,7 +74,7 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
             Ok((
                 found
                     .iter()
-                    .map(|registration| state_json(registration, router).to_string())
+                    .map(|registration| json!(describe(registration, router)).to_string())
                     .collect(),
                 last,
             ))
@@ -85,7 +86,7 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let registration = router.call(GetRegistration { id: RegistrationId::new(call.id())? }).await?;
-    Ok(json_reply(&state_json(&registration, router)))
+    typed_reply(&describe(&registration, router))
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -100,9 +101,9 @@ async fn revoke(call: Call<'_>) -> Result<Reply, HttpError> {
     let id = RegistrationId::new(call.id())?;
     let serial = parameter(call.head, "serialNumber");
     let registration = router.call(RevokeCertificates { id, serial }).await?;
-    Ok(json_reply(&state_json(&registration, router)))
+    typed_reply(&describe(&registration, router))
 }
 
-pub(super) fn state_json(registration: &Registration, router: &Router) -> Value {
-    registration.service_json(router.hubs(&[]), clock::now())
+pub(super) fn describe(registration: &Registration, router: &Router) -> RegistrationView {
+    registration.view(router.hubs(&[]), clock::now())
 }

@@ -10,15 +10,15 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::request::Parts;
 use hyper::StatusCode;
-use hyper::header::{ETAG, HeaderValue};
+use ironhub_api::replies::management::{AuthorityProperties, AuthorityResource, ResourceList};
 use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Authority;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::IfMatch;
-use serde_json::{Value, json};
 
-use super::request::{if_match, json_reply, no_content};
+use super::request::{if_match, no_content, typed_reply};
+use super::routing::with_etag;
 use crate::clock;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
@@ -73,15 +73,15 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 /// `GET /certificates`.
 async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
     let authorities = context.router.authorities();
-    let value: Vec<Value> = authorities.iter().map(write).collect();
-    Ok(json_reply(&json!({ "value": value })))
+    let value = authorities.iter().map(write).collect();
+    typed_reply(&ResourceList { value })
 }
 
 /// `GET /certificates/{name}`.
 async fn get(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let authorities = context.router.authorities();
     let found = authorities.iter().find(|authority| authority.is_named(name));
-    Ok(reply(found.ok_or_else(|| HubError::CertificateNotFound(name.to_owned()))?))
+    reply(found.ok_or_else(|| HubError::CertificateNotFound(name.to_owned()))?)
 }
 
 /// `PUT /certificates/{name}`: returns 201 for a new certificate authority, and 200 for an updated one.
@@ -98,7 +98,7 @@ async fn put(
         None => create(authority, context).await?,
         if_match => context.router.call(PutAuthority { authority, if_match }).await?,
     };
-    let mut reply = reply(&authority);
+    let mut reply = reply(&authority)?;
     if authority.created == authority.updated {
         *reply.status_mut() = StatusCode::CREATED;
     }
@@ -154,33 +154,30 @@ fn read(name: &str, body: &[u8]) -> Result<Authority, HttpError> {
     })
 }
 
-fn write(authority: &Authority) -> Value {
-    json!({
-        "name": authority.name,
-        "etag": authority.etag,
-        "properties": {
-            "subject": authority.subject,
-            "thumbprint": authority.thumbprint,
-            "expiry": authority.expires.iso8601(),
-            "isVerified": authority.verified,
-            "created": authority.created.iso8601(),
-            "updated": authority.updated.iso8601(),
-            "certificate": BASE64_STANDARD.encode(&authority.certificate),
+fn write(authority: &Authority) -> AuthorityResource {
+    AuthorityResource {
+        name: authority.name.clone(),
+        etag: authority.etag.clone(),
+        properties: AuthorityProperties {
+            subject: authority.subject.clone(),
+            thumbprint: authority.thumbprint.clone(),
+            expiry: authority.expires,
+            is_verified: authority.verified,
+            created: authority.created,
+            updated: authority.updated,
+            certificate: BASE64_STANDARD.encode(&authority.certificate),
         },
-    })
+    }
 }
 
-fn reply(authority: &Authority) -> Reply {
-    let mut reply = json_reply(&write(authority));
-    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", authority.etag)) {
-        reply.headers_mut().insert(ETAG, etag);
-    }
-    reply
+fn reply(authority: &Authority) -> Result<Reply, HttpError> {
+    Ok(with_etag(typed_reply(&write(authority))?, &authority.etag))
 }
 
 #[cfg(test)]
 mod tests {
     use ironhub_domain::auth::Authority;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::net::x509::UploadError;

@@ -3,7 +3,6 @@
 //! PUT creates a configuration, or updates it with `If-Match`.
 
 use http::request::Parts;
-use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::configurations::{
     ApplyContent, CountConfiguration, DeleteConfiguration, GetConfiguration, ListConfigurations,
     PutConfiguration,
@@ -17,6 +16,7 @@ use ironhub_domain::limits::CONFIGURATION_JSON_BYTES_MAX;
 
 use super::devices::top;
 use super::request::{if_match, json_reply, no_content, read_json};
+use super::routing::with_etag;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     DONE, Device, Json, List, OBJECT, Operation, Path, Policy, READ, RequestBody, Resource,
@@ -153,9 +153,5 @@ async fn apply(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result
 }
 
 fn reply(configuration: &Configuration, results: &MetricResults) -> Reply {
-    let mut reply = json_reply(&configuration.json(results));
-    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", configuration.etag())) {
-        reply.headers_mut().insert(ETAG, etag);
-    }
-    reply
+    with_etag(json_reply(&configuration.json(results)), &configuration.etag())
 }

@@ -1,15 +1,15 @@
 //! The connections of devices and modules [choice: Azure IoT Hub shows only whether a device is connected].
 
+use ironhub_api::replies::identities::{Connection, ConnectionPage, DisconnectResult};
 use ironhub_api::requests::connections::{
     ConnectionView, Disconnect, GetConnections, ListConnections,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::ids::{DeviceId, PartitionId};
-use serde_json::{Value, json};
 
 use super::devices::top;
-use super::request::{json_reply, parameter};
+use super::request::{parameter, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, Device, Json, OBJECT, Operation, Path, Policy, READ, Subject, WRITE,
@@ -59,7 +59,7 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     while partition.exists(router.partitions()) && connections.len() < top {
         let max = top - connections.len();
         let page = router.call(ListConnections { partition, after, max }).await?;
-        connections.extend(page.connections.iter().map(to_json));
+        connections.extend(page.connections.iter().map(describe));
         after = page.last;
         if after.is_none() {
             partition = partition.next();
@@ -69,7 +69,7 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     // Without characters that a client would have to encode.
     let next = format!("{partition}-{}", hex::encode(after));
     let next = partition.exists(router.partitions()).then_some(next);
-    Ok(json_reply(&json!({ "connections": connections, "continuation": next })))
+    typed_reply(&ConnectionPage { connections, continuation: next })
 }
 
 fn parse_continuation(text: &str) -> Option<(PartitionId, Option<DeviceId>)> {
@@ -82,23 +82,23 @@ fn parse_continuation(text: &str) -> Option<(PartitionId, Option<DeviceId>)> {
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let device = call.identity()?.device;
     let connections = call.context.router.call(GetConnections { device }).await?;
-    let connections: Vec<Value> = connections.iter().map(to_json).collect();
-    Ok(json_reply(&json!({ "connections": connections })))
+    let connections: Vec<_> = connections.iter().map(describe).collect();
+    typed_reply(&serde_json::json!({ "connections": connections }))
 }
 
 async fn disconnect(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     let was_connected = call.context.router.call(Disconnect { identity }).await?;
-    Ok(json_reply(&json!({ "wasConnected": was_connected })))
+    typed_reply(&DisconnectResult { was_connected })
 }
 
-fn to_json(ConnectionView { identity, client, since }: &ConnectionView) -> Value {
-    json!({
-        "deviceId": identity.device.as_str(),
-        "moduleId": identity.module.as_ref().map(|module| module.as_str()),
-        "address": client.map(|client| client.address.ip().to_canonical().to_string()),
-        "port": client.map(|client| client.address.port()),
-        "protocol": client.map(|client| client.protocol.label()),
-        "connectedTime": since.iso8601(),
-    })
+fn describe(ConnectionView { identity, client, since }: &ConnectionView) -> Connection {
+    Connection {
+        device_id: identity.device.to_string(),
+        module_id: identity.module.as_ref().map(ToString::to_string),
+        address: client.map(|client| client.address.ip().to_canonical().to_string()),
+        port: client.map(|client| client.address.port()),
+        protocol: client.map(|client| client.protocol.label().into()),
+        connected_time: *since,
+    }
 }

@@ -1,13 +1,14 @@
 //! `/consumerGroups` and `/consumerGroups/{name}`: consumer groups (service-protocols.md 4.10) [choice: Azure IoT Hub
 //! offers this only in its management API, whose paths and JSON are also accepted].
 
+use ironhub_api::replies::management::{
+    ConsumerGroupProperties, ConsumerGroupResource, ResourceList,
+};
 use ironhub_api::requests::hub::{DeleteConsumerGroup, ListConsumerGroups, PutConsumerGroup};
 use ironhub_domain::console::Role;
 use ironhub_domain::partition::ConsumerGroup;
-use serde_json::{Value, json};
 
-use super::device_json::moment;
-use super::request::{json_reply, no_content};
+use super::request::{no_content, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, DONE, OBJECT, OWNER, Operation, Path, Policy, SERVICE, Subject,
@@ -72,21 +73,21 @@ fn path<'a>(call: &Call<'a>) -> &'a str {
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let groups = call.context.router.call(ListConsumerGroups {}).await?;
     let path = path(&call);
-    let value: Vec<Value> =
+    let value =
         groups.iter().map(|group| write(&format!("{path}/{}", group.name), group)).collect();
-    Ok(json_reply(&json!({ "value": value })))
+    typed_reply(&ResourceList { value })
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let hub = &call.context.router;
-    Ok(json_reply(&write(path(&call), &find(hub, call.name()).await?)))
+    typed_reply(&write(path(&call), &find(hub, call.name()).await?))
 }
 
 /// The body is ignored, because a group has only a name.
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let hub = &call.context.router;
     let group = hub.call(PutConsumerGroup { name: call.name().to_owned() }).await?;
-    Ok(json_reply(&write(path(&call), &group)))
+    typed_reply(&write(path(&call), &group))
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -102,12 +103,13 @@ async fn find(hub: &Router, name: &str) -> Result<ConsumerGroup, HttpError> {
     found.ok_or_else(|| HttpError::not_found("consumer group", name))
 }
 
-fn write(id: &str, group: &ConsumerGroup) -> Value {
-    json!({
-        "id": id,
-        "name": group.name,
-        "type": "Microsoft.Devices/IotHubs/EventHubEndpoints/ConsumerGroups",
-        "etag": null,
-        "properties": {"name": group.name, "created": moment(group.created)},
-    })
+fn write(id: &str, group: &ConsumerGroup) -> ConsumerGroupResource {
+    let name = group.name.clone();
+    ConsumerGroupResource {
+        id: id.into(),
+        name: name.clone(),
+        kind: "Microsoft.Devices/IotHubs/EventHubEndpoints/ConsumerGroups".into(),
+        etag: None,
+        properties: ConsumerGroupProperties { name, created: group.created.registry_time() },
+    }
 }

@@ -2,21 +2,19 @@
 //!
 //! All members of Azure IoT Hub are written, and times that were never set are in the year 1.
 
+use ironhub_api::replies::identities::{
+    Capabilities, ConnectionState, Credentials, Device, DeviceDetails, Identity, Keys,
+};
 use ironhub_domain::HubError;
-use ironhub_domain::device::{Authentication, Thumbprints};
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::json::TextFields;
-use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, write_members};
-use ironhub_domain::time::UnixMs;
+use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest};
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use time::macros::format_description;
 
-use crate::frontends::http::errors::HttpError;
+use super::request::typed_reply;
+use super::routing::with_etag;
+use crate::frontends::http::errors::{HttpError, Reply};
 use crate::router::request::DeviceView;
-
-/// The time for "never".
-const NEVER: &str = "0001-01-01T00:00:00Z";
 
 /// The schemas of the members that services set, except `authentication`.
 pub(crate) fn schema() -> Value {
@@ -42,75 +40,46 @@ pub fn read(id: DeviceId, body: &[u8]) -> Result<DeviceRequest, HttpError> {
     Ok(DeviceRequest::read(id, &body)?)
 }
 
-/// Converts an identity to JSON.
-pub fn write(device: &DeviceView) -> Value {
-    let identity = &device.identity;
-    let mut document = write_members(identity);
-    let others = json!({
-        "deviceId": identity.id.as_str(),
-        "generationId": identity.generation,
-        "etag": identity.etag,
-        "connectionState": if device.connected { "Connected" } else { "Disconnected" },
-        "connectionStateUpdatedTime": moment(device.connection_updated),
-        "statusUpdatedTime": moment(identity.status_updated.unwrap_or_default()),
-        "lastActivityTime": moment(device.last_activity),
-        "cloudToDeviceMessageCount": device.c2d_count,
-        "authentication": authentication_json(&identity.authentication),
-    });
-    if let Value::Object(others) = others {
-        document.extend(others);
-    }
-    document.into()
-}
-
-/// `authentication` of a device or module, including its keys.
-pub(crate) fn authentication_json(authentication: &Authentication) -> Value {
-    let (primary_key, secondary_key, thumbprints) = match authentication {
-        Authentication::Sas(keys) => {
-            (Some(&keys.primary), Some(&keys.secondary), Thumbprints::default())
-        }
-        Authentication::SelfSigned(thumbprints) => (None, None, thumbprints.clone()),
-        Authentication::CertificateAuthority | Authentication::None => {
-            (None, None, Thumbprints::default())
-        }
-    };
-    json!({
-        "symmetricKey": {"primaryKey": primary_key, "secondaryKey": secondary_key},
-        "x509Thumbprint": {
-            "primaryThumbprint": thumbprints.primary,
-            "secondaryThumbprint": thumbprints.secondary,
+/// The reply for a device, including its keys.
+pub fn write(device: &DeviceView) -> Device {
+    let identity = device.identity.clone();
+    Device {
+        device_id: identity.id.to_string(),
+        generation_id: identity.generation,
+        etag: identity.etag,
+        connection_state: ConnectionState::new(device.connected),
+        connection_state_updated_time: device.connection_updated.registry_time(),
+        last_activity_time: device.last_activity.registry_time(),
+        cloud_to_device_message_count: device.c2d_count,
+        authentication: Credentials::from(&identity.authentication),
+        details: DeviceDetails {
+            status: identity.status,
+            status_reason: identity.status_reason,
+            status_updated_time: identity.status_updated.unwrap_or_default().registry_time(),
+            capabilities: Capabilities { iot_edge: identity.iot_edge },
+            device_scope: identity.device_scope,
+            parent_scopes: identity.parent_scopes,
+            unknown: Default::default(),
         },
-        "type": authentication.type_name(),
-    })
+    }
 }
 
-/// Removes the keys that the request did not contain from the response. Reading keys requires `RegistryRead`, but some
+/// With `sent`, the response contains only keys that the request contained. Reading keys requires `RegistryRead`, but some
 /// policies have only `RegistryWrite`.
-pub(super) fn hide_keys(answer: &mut Value, sent: &AuthenticationRequest) {
-    let sent = match sent {
-        AuthenticationRequest::Sas(keys) => [keys.primary.as_str(), &keys.secondary],
-        _ => [""; 2],
-    };
-    let keys = &mut answer["authentication"]["symmetricKey"];
-    for (name, sent) in ["primaryKey", "secondaryKey"].into_iter().zip(sent) {
-        if keys[name] != sent {
-            keys[name] = Value::Null;
+pub(super) fn identity_reply<D: serde::Serialize>(
+    mut identity: Identity<D>,
+    sent: Option<&AuthenticationRequest>,
+) -> Result<Reply, HttpError> {
+    let keys = &mut identity.authentication.symmetric_key;
+    match sent {
+        Some(AuthenticationRequest::Sas(sent)) => {
+            keys.primary_key.take_if(|key| *key != sent.primary);
+            keys.secondary_key.take_if(|key| *key != sent.secondary);
         }
+        Some(_) => *keys = Keys::default(),
+        None => {}
     }
-}
-
-/// ISO 8601 in UTC with seven decimals, as in Azure IoT Hub. Zero means never.
-pub(super) fn moment(at: UnixMs) -> String {
-    if at == UnixMs::default() {
-        return NEVER.to_owned();
-    }
-    let nanoseconds = i128::from(at.0) * 1_000_000;
-    let format =
-        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:7]Z");
-    OffsetDateTime::from_unix_timestamp_nanos(nanoseconds)
-        .ok()
-        .and_then(|at| at.format(format).ok())
-        .unwrap_or_else(|| NEVER.to_owned())
+    Ok(with_etag(typed_reply(&identity)?, &identity.etag))
 }
 
 #[cfg(test)]

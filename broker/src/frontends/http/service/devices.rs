@@ -4,7 +4,6 @@
 //! `If-Match`. The registry checks for conflicts and stale ETags atomically with the change.
 
 use http::request::Parts;
-use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::registry::{DeleteDevice, GetDevice, ListDevices, PutDevice};
 use ironhub_client::percent;
 use ironhub_domain::HubError;
@@ -12,19 +11,17 @@ use ironhub_domain::console::Role;
 use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
-use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, PutMode};
+use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 use ironhub_wire::query_string;
-use serde_json::Value;
 
-use super::device_json;
-use super::request::{if_match, json_reply, no_content, parameter};
+use super::device_json::{self, identity_reply, write};
+use super::request::{if_match, no_content, parameter, typed_reply};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, DONE, Device, Json, KeysOf, List, Operation, Path, Policy, READ, Subject, WRITE,
 };
-use crate::router::request::DeviceView;
 
 /// The operations on devices.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -102,14 +99,13 @@ async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let prefix = prefix.as_ref().map_or("", DeviceId::as_str);
     devices.retain(|device| device.identity.id.as_str().starts_with(prefix));
     devices.truncate(top);
-    let list = devices.iter().map(device_json::write).collect();
-    Ok(json_reply(&Value::Array(list)))
+    typed_reply(&Vec::from_iter(devices.iter().map(write)))
 }
 
 /// `GET /devices/{id}`.
 async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
     let device = device_id(id)?;
-    Ok(device_reply(&context.router.call(GetDevice { device }).await?, None))
+    identity_reply(write(&context.router.call(GetDevice { device }).await?), None)
 }
 
 /// `PUT /devices/{id}`.
@@ -121,11 +117,11 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let request = device_json::read(id, &text)?;
     let Some(condition) = condition else {
         let device = router.call(PutDevice { mode: PutMode::Create, request }).await?;
-        return Ok(device_reply(&device, None));
+        return identity_reply(write(&device), None);
     };
     let sent = (!call.sender.may_read()).then(|| request.authentication.clone());
     let device = router.call(PutDevice { mode: PutMode::Update(condition), request }).await?;
-    Ok(device_reply(&device, sent.as_ref()))
+    identity_reply(write(&device), sent.as_ref())
 }
 
 /// `POST /devices/{id}/disable` and `/enable`. Unlike PUT, they cannot give a device a key that the caller knows.
@@ -162,19 +158,6 @@ pub(crate) fn top(query: &str) -> Result<usize, HubError> {
             Err(HubError::InvalidArgument("top must be an integer from 1 to 1000".into()))
         }
     }
-}
-
-/// Converts the device to JSON. With `sent`, the response contains only keys that the request contained.
-fn device_reply(device: &DeviceView, sent: Option<&AuthenticationRequest>) -> Reply {
-    let mut answer = device_json::write(device);
-    if let Some(sent) = sent {
-        device_json::hide_keys(&mut answer, sent);
-    }
-    let mut reply = json_reply(&answer);
-    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", device.identity.etag)) {
-        reply.headers_mut().insert(ETAG, etag);
-    }
-    reply
 }
 
 #[cfg(test)]

@@ -62,13 +62,12 @@ async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<R
     let (text, _held) = read_json(body, JOB_JSON_BYTES_MAX, context).await?;
     let hub = &context.router;
     let request = JobRequest::parse(id, &text, hub.method_payload_bytes_max())?;
-    let job = hub.call(CreateJob { request }).await?;
-    let mut answer = job.json();
+    let mut job = hub.call(CreateJob { request }).await?;
     if job.status == JobStatus::Scheduled {
         // Azure IoT Hub returns this status only for the creation; later requests return `scheduled`.
-        answer["status"] = JobStatus::Queued.as_str().into();
+        job.status = JobStatus::Queued;
     }
-    Ok(json_reply(&answer))
+    Ok(json_reply(&job.json()))
 }
 
 /// `GET /jobs/v2/{id}`.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use hyper::HeaderMap;
 use hyper::header::{CONTENT_ENCODING, CONTENT_TYPE};
+use ironhub_api::replies::identities::PurgeResult;
 use ironhub_api::requests::twins::{PurgeC2d, SendC2d};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{AckMode, C2dMessage, C2dProperties};
@@ -10,9 +11,8 @@ use ironhub_domain::console::Role;
 use ironhub_domain::event::AppProperty;
 use ironhub_domain::limits::C2D_MESSAGE_BYTES_MAX;
 use ironhub_domain::time::UnixMs;
-use serde_json::json;
 
-use super::request::{json_reply, no_content};
+use super::request::{no_content, typed_reply};
 use crate::frontends::http::body;
 use crate::frontends::http::device::APP;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -61,11 +61,11 @@ async fn send(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn purge(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     let purged = call.context.router.call(PurgeC2d { identity: identity.clone() }).await?;
-    Ok(json_reply(&json!({
-        "totalMessagesPurged": purged,
-        "deviceId": identity.device.as_str(),
-        "moduleId": identity.module.as_ref().map_or("", |module| module.as_str()),
-    })))
+    typed_reply(&PurgeResult {
+        total_messages_purged: purged,
+        device_id: identity.device.to_string(),
+        module_id: identity.module.map(|module| module.to_string()).unwrap_or_default(),
+    })
 }
 
 fn message(headers: &HeaderMap, written: Option<&RequestHead>) -> Result<C2dMessage, HubError> {

@@ -1,12 +1,11 @@
 //! Converts module identities from and to JSON (service-protocols.md 2.4).
 
+use ironhub_api::replies::identities::{ConnectionState, Credentials, Module, ModuleDetails};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, ModuleId};
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::{AuthenticationRequest, ModuleRequest, PutMode};
-use serde_json::{Value, json};
 
-use super::device_json::{authentication_json, moment};
 use crate::frontends::http::errors::HttpError;
 use crate::router::request::ModuleView;
 
@@ -32,19 +31,22 @@ pub fn read(
     Ok(ModuleRequest { device, id: module, authentication, managed_by: body.text("managedBy")? })
 }
 
-/// Converts a module to JSON.
-pub fn write(module: &ModuleView) -> Value {
-    let identity = &module.identity;
-    json!({
-        "moduleId": identity.id.as_str(),
-        "deviceId": identity.device.as_str(),
-        "managedBy": identity.managed_by,
-        "generationId": identity.generation,
-        "etag": identity.etag,
-        "connectionState": if module.connected { "Connected" } else { "Disconnected" },
-        "connectionStateUpdatedTime": moment(module.connection_updated),
-        "lastActivityTime": moment(module.last_activity),
-        "cloudToDeviceMessageCount": module.c2d_count,
-        "authentication": authentication_json(&identity.authentication),
-    })
+/// The reply for a module, including its keys.
+pub fn write(module: &ModuleView) -> Module {
+    let identity = module.identity.clone();
+    Module {
+        device_id: identity.device.to_string(),
+        generation_id: identity.generation,
+        etag: identity.etag,
+        connection_state: ConnectionState::new(module.connected),
+        connection_state_updated_time: module.connection_updated.registry_time(),
+        last_activity_time: module.last_activity.registry_time(),
+        cloud_to_device_message_count: module.c2d_count,
+        authentication: Credentials::from(&identity.authentication),
+        details: ModuleDetails {
+            module_id: identity.id.to_string(),
+            managed_by: identity.managed_by,
+            unknown: Default::default(),
+        },
+    }
 }

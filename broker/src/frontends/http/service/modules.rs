@@ -1,17 +1,15 @@
 //! `/devices/{id}/modules` and `/devices/{id}/modules/{mid}`: the modules of a device (service-protocols.md 2.3, 2.4).
 
-use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::device::CountOwnChange;
 use ironhub_api::requests::registry::{DeleteModule, GetModule, ListModules, PutModule};
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_domain::registry::{AuthenticationRequest, PutMode};
-use serde_json::Value;
+use ironhub_domain::registry::PutMode;
 
-use super::device_json::hide_keys;
+use super::device_json::identity_reply;
 use super::module_json;
-use super::request::{if_match, json_reply, no_content};
+use super::request::{if_match, no_content, typed_reply};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::access::{Identified, Sender};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
@@ -19,7 +17,6 @@ use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, DONE, Device, Json, KeysOf, List, Operation, PolicyOrDevice, READ, Subject, WRITE,
 };
-use crate::router::request::ModuleView;
 
 /// The operations on modules.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -72,13 +69,16 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let IdentityId { device, .. } = call.identity()?;
     let modules = call.context.router.call(ListModules { device }).await?;
-    Ok(json_reply(&Value::Array(modules.iter().map(module_json::write).collect())))
+    typed_reply(&Vec::from_iter(modules.iter().map(module_json::write)))
 }
 
 /// `GET /devices/{id}/modules/{mid}`.
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let (device, module) = module(&call)?;
-    Ok(reply(&call.context.router.call(GetModule { device, module }).await?, None))
+    identity_reply(
+        module_json::write(&call.context.router.call(GetModule { device, module }).await?),
+        None,
+    )
 }
 
 /// `PUT /devices/{id}/modules/{mid}`. Returns 200 for new modules too, because IoT Edge treats 201 as a failure.
@@ -91,7 +91,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let may_read = matches!(mode, PutMode::Create) || call.sender.may_read();
     let sent = (!may_read).then(|| wanted.authentication.clone());
     let module = call.context.router.call(PutModule { mode, request: wanted }).await?;
-    Ok(reply(&module, sent.as_ref()))
+    identity_reply(module_json::write(&module), sent.as_ref())
 }
 
 /// `DELETE /devices/{id}/modules/{mid}`.
@@ -116,17 +116,4 @@ fn module(call: &Call<'_>) -> Result<(DeviceId, ModuleId), HubError> {
     let IdentityId { device, module } = call.identity()?;
     let module = module.ok_or_else(|| HubError::InvalidArgument("no module id".into()))?;
     Ok((device, module))
-}
-
-/// Converts the module to JSON. With `sent`, the response contains only keys that the request contained.
-fn reply(module: &ModuleView, sent: Option<&AuthenticationRequest>) -> Reply {
-    let mut answer = module_json::write(module);
-    if let Some(sent) = sent {
-        hide_keys(&mut answer, sent);
-    }
-    let mut reply = json_reply(&answer);
-    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", module.identity.etag)) {
-        reply.headers_mut().insert(ETAG, etag);
-    }
-    reply
 }

@@ -6,15 +6,15 @@
 //! ```
 
 use hyper::StatusCode;
+use ironhub_api::replies::management::{PolicyResource, ResourceList};
 use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::PolicyKey;
-use serde_json::{Value, json};
 
-use super::request::{json_reply, no_content};
+use super::request::{no_content, typed_reply};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::console::roles::Visit;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -77,15 +77,15 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 const POLICY: &[(u16, Content)] = &[(200, Json("Policy"))];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
-    let value: Vec<Value> = call.context.router.policies().iter().map(write).collect();
-    Ok(json_reply(&json!({ "value": value })))
+    let value = call.context.router.policies().iter().map(write).collect();
+    typed_reply(&ResourceList { value })
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let policies = call.context.router.policies();
     let found = policies.get(call.name());
     let found = found.ok_or_else(|| HubError::PolicyNotFound(call.name().to_owned()))?;
-    Ok(json_reply(&write(found)))
+    typed_reply(&write(found))
 }
 
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -99,7 +99,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
         return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
     }
     let (policy, is_new) = hub.call(PutPolicy { policy }).await?;
-    let mut reply = json_reply(&write(&policy));
+    let mut reply = typed_reply(&write(&policy))?;
     if is_new {
         *reply.status_mut() = StatusCode::CREATED;
     }
@@ -123,7 +123,7 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
         // Clients of a policy always need one valid key.
         .filter(|key| *key != PolicyKey::Both)
         .ok_or_else(|| HttpError::Json("key must be one of: primary, secondary, swap".into()))?;
-    Ok(json_reply(&write(&hub.call(RegeneratePolicyKey { name, key }).await?)))
+    typed_reply(&write(&hub.call(RegeneratePolicyKey { name, key }).await?))
 }
 
 /// Parses the body. The hub creates keys that are empty.
@@ -146,13 +146,9 @@ fn read(name: &str, body: &[u8]) -> Result<Policy, HttpError> {
     })
 }
 
-fn write(policy: &Policy) -> Value {
-    json!({
-        "keyName": policy.name,
-        "primaryKey": policy.keys.primary,
-        "secondaryKey": policy.keys.secondary,
-        "rights": policy.permissions.to_string(),
-    })
+fn write(policy: &Policy) -> PolicyResource {
+    let rights = policy.permissions.to_string();
+    PolicyResource { key_name: policy.name.clone(), keys: policy.keys.clone(), rights }
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
 //! Converts twins to JSON (service-protocols.md 2.6).
 
-use ironhub_domain::device::{Authentication, Thumbprints};
+use ironhub_api::replies::identities::{ConnectionState, Credentials};
 use ironhub_domain::registry::write_members;
 use serde_json::{Value, json};
 
-use super::device_json::moment;
 use crate::router::request::TwinView;
 
 /// The whole document, including the members of the identity.
@@ -14,12 +13,7 @@ pub fn write(view: &TwinView) -> Value {
         Some(module) => (&module.etag, &module.authentication),
         None => (&device.etag, &device.authentication),
     };
-    let thumbprints = match authentication {
-        Authentication::SelfSigned(thumbprints) => thumbprints.clone(),
-        Authentication::Sas(_) | Authentication::CertificateAuthority | Authentication::None => {
-            Thumbprints::default()
-        }
-    };
+    let credentials = Credentials::from(authentication);
     let mut document = write_members(device);
     // Absent scopes are omitted, unlike in identities. The twins of modules never contain scopes.
     document.retain(|name, value| match name.as_str() {
@@ -30,15 +24,12 @@ pub fn write(view: &TwinView) -> Value {
         "deviceId": device.id.as_str(),
         "etag": view.twin.etag(),
         "deviceEtag": etag,
-        "statusUpdateTime": moment(device.status_updated.unwrap_or_default()),
-        "connectionState": if view.device.connected { "Connected" } else { "Disconnected" },
-        "lastActivityTime": moment(view.device.last_activity),
+        "statusUpdateTime": device.status_updated.unwrap_or_default().registry_time(),
+        "connectionState": ConnectionState::new(view.device.connected),
+        "lastActivityTime": view.device.last_activity.registry_time(),
         "cloudToDeviceMessageCount": view.c2d_count,
-        "authenticationType": authentication.type_name(),
-        "x509Thumbprint": {
-            "primaryThumbprint": thumbprints.primary,
-            "secondaryThumbprint": thumbprints.secondary,
-        },
+        "authenticationType": credentials.kind,
+        "x509Thumbprint": credentials.x509_thumbprint,
         "modelId": view.model_id.as_deref().unwrap_or_default(),
         "version": view.twin.version,
     });

@@ -1,5 +1,6 @@
 use ironhub_domain::auth::SymmetricKeys;
-use ironhub_domain::device::{DeviceIdentity, DeviceStatus};
+use ironhub_domain::device::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
+use ironhub_domain::time::UnixMs;
 
 use super::*;
 
@@ -141,7 +142,7 @@ fn writes_all_members_of_azure_iot_hub() {
         },
         "capabilities": {"iotEdge": false}, "deviceScope": null, "parentScopes": [],
     });
-    assert_eq!(write(&DeviceView::offline(identity.clone())), expected);
+    assert_eq!(json!(write(&DeviceView::offline(identity.clone()))), expected);
     let active = DeviceView {
         identity: DeviceIdentity {
             status_updated: Some(UnixMs(1_795_381_563_004)),
@@ -156,7 +157,7 @@ fn writes_all_members_of_azure_iot_hub() {
         connection_updated: UnixMs(1_795_381_563_000),
         c2d_count: 0,
     };
-    let json = write(&active);
+    let json = json!(write(&active));
     assert_eq!(json["connectionState"], "Connected");
     assert_eq!(json["lastActivityTime"], "2026-11-22T21:06:03.1230000Z");
     assert_eq!(json["statusUpdatedTime"], "2026-11-22T21:06:03.0040000Z");
