@@ -28,21 +28,12 @@ if [ -n "${IRONHUB_TARGET:-}" ]; then
     unset ROCKSDB_LIB_DIR
 fi
 
-# The name of the library's directory contains the RocksDB version, the compression features and the CPU level. After a
-# change of any of them, the old library is no longer used.
-ironhub_rocksdb_key() {
-    local version features cpu
-    version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = ".*+\(.*\)"$/\1/p;}' "$ironhub_root/Cargo.lock")
-    features=$(sed -n '/^rocksdb = /{s/.*features = \[\([^]]*\)\].*/\1/;s/"bindgen-runtime",* *//;s/[" ]//g;s/,/-/g;p;}' \
-        "$ironhub_root/Cargo.toml")
-    if [ "$ironhub_arch" = x86_64 ]; then
-        cpu=$(sed -n 's/.*-Ctarget-cpu=\([a-z0-9-]*\).*/\1/p' "$ironhub_root/.cargo/config.toml" | head -n 1)
-    fi
-    echo "${version:?RocksDB is not in Cargo.lock}-${features:-plain}-${cpu:-$ironhub_arch}"
-}
-
+# After a change of the version of RocksDB or of the script that builds it, the old library is no longer used.
 ironhub_rocksdb_dir() {
-    echo "$ironhub_cache/rocksdb/$(ironhub_rocksdb_key)"
+    local version recipe
+    version=$(sed -n '/^name = "librocksdb-sys"$/{n;s/^version = ".*+\(.*\)"$/\1/p;}' "$ironhub_root/Cargo.lock")
+    recipe=$(grep -v '^ *\(#\|echo \)' "$ironhub_root/scripts/rocksdb" | sha256sum | cut -c1-8)
+    echo "$ironhub_cache/rocksdb/${version:?RocksDB is not in Cargo.lock}-$ironhub_arch-$recipe"
 }
 
 if [ -z "${ROCKSDB_LIB_DIR:-}" ] && [ -f "$(ironhub_rocksdb_dir)/librocksdb.a" ]; then
