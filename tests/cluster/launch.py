@@ -28,7 +28,7 @@ def enter(command):
         fail("haproxy not found; install it with: scripts/setup --tests")
     program = os.environ.get("IRONHUB_BIN") or f"{os.environ.get('CARGO_TARGET_DIR', ROOT / 'target')}/release/ironhub"
     if not os.access(program, os.X_OK):
-        fail(f"no program at {program}; build it with: cargo build --release -p ironhub")
+        fail(f"no program at {program}; build it with: cargo build --release --bin ironhub")
     packages = run_setup(SDK / "setup")
     environment = {
         **os.environ,
