@@ -35,11 +35,6 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # For Helm, which needs a newer Go than that of Debian 12.
-      - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache: false
       - uses: actions/cache@v4
         with:
           path: ${{ env.IRONHUB_CACHE }}/rocksdb

@@ -1,10 +1,10 @@
 # Sourced by scripts that compile Go programs for tests.
 
-# Prints the path of a Go command that satisfies go.mod. Debian 12 has Go 1.19, which can download a newer toolchain only
-# as a module: without execute permissions, and with go.mod renamed.
+# new_enough_go [VERSION]: prints the path of a Go command of at least this version, by default that of go.mod. Debian 12 has
+# Go 1.19, which can download a newer toolchain only as a module: without execute permissions, and with go.mod renamed.
 new_enough_go() {
     local wanted found toolchain
-    wanted=go$(sed -n 's/^go //p' go.mod)
+    wanted=go${1:-$(sed -n 's/^go //p' go.mod)}
     found=$(cd / && GOTOOLCHAIN=local go env GOVERSION)
     if [ "$(printf '%s\n' "$wanted" "$found" | sort -V | head -n 1)" = "$wanted" ]; then
         echo go
