@@ -8,6 +8,7 @@ use std::io::{IsTerminal, stderr, stdin};
 
 use clap::Args;
 use ironhub_client::{ClientError, RestClient};
+use serde::Deserialize;
 
 use crate::CommandError;
 use crate::output::escape;
@@ -64,9 +65,12 @@ pub(crate) fn count(number: u64, noun: &str) -> String {
 
 /// Counts the rows of `devices` or `devices.modules` that meet a condition.
 async fn count_rows(rest: &RestClient, source: &str, condition: &str) -> Result<u64, ClientError> {
-    let query = format!("SELECT COUNT() AS n FROM {source} WHERE {condition}");
-    let page = rest.query(&query, 1, None).await?;
-    Ok(page.rows.first().and_then(|row| row["n"].as_u64()).unwrap_or_default())
+    #[derive(Deserialize)]
+    struct Row {
+        total: u64,
+    }
+    let query = format!("SELECT COUNT() AS total FROM {source} WHERE {condition}");
+    Ok(rest.query::<Row>(&query, 1, None).await?.rows.iter().map(|row| row.total).sum())
 }
 
 /// Joins the parts of an effect.

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use ironhub_api::replies::status::Readiness;
 use ironhub_client::{ClientError, admin};
-use serde_json::{Value, json};
 
 use super::CommandError;
 use super::connection::{LocalArgs, Selection};
@@ -52,7 +52,7 @@ pub async fn run(args: &HealthArgs) -> Result<(), CommandError> {
         Ok(_) => println("ready"),
         Err(reasons) => {
             if args.json {
-                print_json(&json!({"status": "not ready", "reasons": reasons}))?;
+                print_json(&Readiness::NotReady { reasons: reasons.clone() })?;
             }
             Err(CommandError::Refused(format!("the node is not ready: {}", reasons.join("; "))))
         }
@@ -60,7 +60,7 @@ pub async fn run(args: &HealthArgs) -> Result<(), CommandError> {
 }
 
 /// Returns the report of a node that is ready, or the reasons for which it is not.
-async fn check(args: &HealthArgs, selection: &Selection) -> Result<Value, Vec<String>> {
+async fn check(args: &HealthArgs, selection: &Selection) -> Result<Readiness, Vec<String>> {
     let Some(address) = args.admin.clone().or_else(|| selection.admin()) else {
         return Err(vec![format!(
             "no admin listener found in {}. Start the node, run this command as its user or with sudo, or set \
@@ -69,19 +69,14 @@ async fn check(args: &HealthArgs, selection: &Selection) -> Result<Value, Vec<St
         )]);
     };
     let body = admin::get(&address, "/health/ready").await.map_err(|error| reasons(&error))?;
-    let report: Value = serde_json::from_slice(&body).unwrap_or_default();
-    if report["status"] == "ready" {
-        Ok(report)
-    } else {
-        Err(vec![format!("{address} is not the admin listener of a node")])
-    }
+    serde_json::from_slice(&body)
+        .map_err(|_| vec![format!("{address} is not the admin listener of a node")])
 }
 
 /// Returns the reasons in the response of a node, or else the error itself.
 fn reasons(error: &ClientError) -> Vec<String> {
     if let ClientError::Refused { message, .. } = error
-        && let Ok(report) = serde_json::from_str::<Value>(message)
-        && let Ok(reasons) = serde_json::from_value(report["reasons"].clone())
+        && let Ok(Readiness::NotReady { reasons }) = serde_json::from_str(message)
     {
         return reasons;
     }

@@ -60,7 +60,7 @@ pub async fn run(args: &QueryArgs) -> Result<(), CommandError> {
     loop {
         let page_size =
             usize::from(args.page_size).min(usize::try_from(left).unwrap_or(usize::MAX));
-        let mut page = rest.query(&args.text, page_size, continuation.as_deref()).await?;
+        let mut page = rest.query::<Value>(&args.text, page_size, continuation.as_deref()).await?;
         // The result of GROUP BY is always a single page, of any size.
         page.rows.truncate(usize::try_from(left).unwrap_or(usize::MAX));
         let count = page.rows.len() as u64;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hyper::Method;
 use ironhub_api::replies::identities::PurgeResult;
-use serde_json::Value;
+use ironhub_domain::notice::FeedbackRecord;
 
 use super::rest::{Call, device_path};
 use super::{ClientError, RestClient};
@@ -26,8 +26,8 @@ pub struct OutgoingMessage {
 pub struct FeedbackBatch {
     /// Lock token, which is needed to complete the batch.
     pub lock: String,
-    /// One record for each message, with `originalMessageId`, `statusCode`, `deviceId` and others.
-    pub records: Vec<Value>,
+    /// One record for each message.
+    pub records: Vec<FeedbackRecord>,
 }
 
 impl RestClient {
@@ -55,11 +55,9 @@ impl RestClient {
     /// to 15 s.
     pub async fn feedback(&self) -> Result<Option<FeedbackBatch>, ClientError> {
         let response = self.call(Call::new(Method::GET, FEEDBACK_PATH)).await?;
-        match response.json {
-            Value::Null => Ok(None),
-            Value::Array(records) => Ok(Some(FeedbackBatch { lock: response.etag, records })),
-            other => Err(self.bad_reply(format!("expected a list, found {other}"))),
-        }
+        let records: Option<_> =
+            serde_json::from_value(response.json).map_err(|error| self.bad_reply(error))?;
+        Ok(records.map(|records| FeedbackBatch { lock: response.etag, records }))
     }
 
     /// Completes a batch, which deletes it from the hub.

@@ -9,23 +9,23 @@ use super::{ClientError, RestClient};
 
 /// A page of query results.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ResultPage {
+pub struct ResultPage<Row = Value> {
     /// Type of the rows: `Twin`, `DeviceJob` or `Raw`.
     pub item_type: String,
     /// The rows.
-    pub rows: Vec<Value>,
+    pub rows: Vec<Row>,
     /// Continuation token for the next page; `None` for the last page.
     pub continuation: Option<String>,
 }
 
 impl RestClient {
     /// Returns a page with at most `rows_max` rows. `continuation` is the token of the previous page.
-    pub async fn query(
+    pub async fn query<Row: DeserializeOwned>(
         &self,
         text: &str,
         rows_max: usize,
         continuation: Option<&str>,
-    ) -> Result<ResultPage, ClientError> {
+    ) -> Result<ResultPage<Row>, ClientError> {
         let mut call = Call::new(Method::POST, "/devices/query")
             .header("x-ms-max-item-count", rows_max.to_string())
             .json(&json!({"query": text}));

@@ -1,12 +1,26 @@
 //! The replies of `/status` (docs/features/console.md), and the health of endpoints.
 
-use ironhub_domain::ids::NodeId;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::{Figures, Problem};
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
 use super::MissingNode;
 use super::cluster::{ClusterStatus, NodeDetails, NodeState};
+
+/// `GET /health/ready` of the admin listener.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "status")]
+pub enum Readiness {
+    #[serde(rename = "ready")]
+    Ready {
+        /// The node refuses the devices of these partitions.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        partitions_without_leader: Vec<PartitionId>,
+    },
+    #[serde(rename = "not ready")]
+    NotReady { reasons: Vec<String> },
+}
 
 /// `GET /status`. A part is `None` if the hub has not reported it in time.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use serde_json::Value;
+use ironhub_domain::notice::FeedbackRecord;
+use serde_json::json;
 
 use crate::connection::ConnectionArgs;
-use crate::output::{println, text};
+use crate::output::{escape, println};
 use crate::{CommandError, hint};
 
 /// Polling interval.
@@ -44,7 +45,7 @@ pub(super) async fn run(args: &FeedbackArgs) -> Result<(), CommandError> {
         match rest.feedback().await? {
             Some(batch) => {
                 for record in &batch.records {
-                    println(&if args.json { record.to_string() } else { line(record) })?;
+                    println(&if args.json { json!(record).to_string() } else { line(record) })?;
                     seen += 1;
                 }
                 // Complete the batch only after it was printed. Otherwise the hub delivers it again.
@@ -61,15 +62,14 @@ pub(super) async fn run(args: &FeedbackArgs) -> Result<(), CommandError> {
 }
 
 /// Formats a record as text: time, device, message and outcome.
-fn line(record: &Value) -> String {
-    let fields = ["enqueuedTimeUtc", "deviceId", "originalMessageId", "statusCode"];
-    fields.map(|field| text(&record[field])).join("\t")
+fn line(record: &FeedbackRecord) -> String {
+    [&record.enqueued_time_utc, &record.device_id, &record.original_message_id, &record.status_code]
+        .map(|field| escape(field))
+        .join("\t")
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
@@ -77,7 +77,11 @@ mod tests {
         let record = json!({
             "originalMessageId": "m1", "enqueuedTimeUtc": "2026-11-22T20:14:24Z",
             "statusCode": "Success", "description": "Success", "deviceId": "d1",
+            "deviceGenerationId": "638",
         });
-        assert_eq!(line(&record), "2026-11-22T20:14:24Z\td1\tm1\tSuccess");
+        assert_eq!(
+            line(&serde_json::from_value(record).unwrap()),
+            "2026-11-22T20:14:24Z\td1\tm1\tSuccess"
+        );
     }
 }

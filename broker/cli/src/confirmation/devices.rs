@@ -5,6 +5,7 @@ use ironhub_client::provisioning::Collection;
 use ironhub_client::{ClientError, RestClient, Target};
 use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::provisioning::view::{IssuedStatus, RegistrationView};
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{Effect, PAGES_MAX, count, count_rows, join};
@@ -85,6 +86,11 @@ async fn describe_children_of(rest: &RestClient, target: Target<'_>) -> Effect {
 async fn describe_children(rest: &RestClient, devices: &[Device]) -> Effect {
     /// Each gateway needs two queries.
     const GATEWAYS_MAX: usize = 100;
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase")]
+    struct Gateway {
+        device_scope: String,
+    }
     let gateways = devices.iter().filter(|device| device.details.capabilities.iot_edge);
     let mut scopes: Vec<Value> =
         gateways.map(|gateway| json!(gateway.details.device_scope)).collect();
@@ -97,11 +103,11 @@ async fn describe_children(rest: &RestClient, devices: &[Device]) -> Effect {
         let query = format!(
             "SELECT deviceScope FROM devices WHERE capabilities.iotEdge = true AND {behind}"
         );
-        let page = rest.query(&query, GATEWAYS_MAX, None).await?;
+        let page = rest.query::<Gateway>(&query, GATEWAYS_MAX, None).await?;
         is_partial |= page.continuation.is_some();
-        for nested in page.rows.iter().map(|row| &row["deviceScope"]) {
-            if !scopes.contains(nested) {
-                scopes.push(nested.clone());
+        for nested in page.rows.iter().map(|gateway| json!(gateway.device_scope)) {
+            if !scopes.contains(&nested) {
+                scopes.push(nested);
             }
         }
     }

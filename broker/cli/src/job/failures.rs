@@ -3,14 +3,23 @@
 use std::collections::BTreeMap;
 
 use ironhub_client::{ClientError, RestClient};
-use serde_json::Value;
+use ironhub_domain::job::DeviceJobError;
+use serde::Deserialize;
 
-use crate::output::{escape, text};
+use crate::output::escape;
 
 /// Number of failed targets that the summary is based on: one page.
 const TARGETS_MAX: usize = 1000;
 /// Number of devices that are named for each error code.
 const EXAMPLES_MAX: usize = 3;
+
+/// The columns of `devices.jobs` that the summary needs.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Failure {
+    device_id: String,
+    error: DeviceJobError,
+}
 
 /// Returns a line for each error code, and one that says how to list all failed targets.
 pub(super) async fn describe(rest: &RestClient, job: &str) -> Result<Vec<String>, ClientError> {
@@ -25,18 +34,18 @@ pub(super) async fn describe(rest: &RestClient, job: &str) -> Result<Vec<String>
 }
 
 /// Groups by code, because descriptions can contain the id of the device. The most frequent code is first.
-fn summarize(rows: &[Value]) -> Vec<String> {
-    let mut groups: BTreeMap<String, Vec<&Value>> = BTreeMap::new();
+fn summarize(rows: &[Failure]) -> Vec<String> {
+    let mut groups: BTreeMap<&str, Vec<&Failure>> = BTreeMap::new();
     for row in rows {
-        groups.entry(text(&row["error"]["code"])).or_default().push(row);
+        groups.entry(&row.error.code).or_default().push(row);
     }
     let mut groups: Vec<_> = groups.into_iter().collect();
     groups.sort_by_key(|(_, rows)| std::cmp::Reverse(rows.len()));
     let lines = groups.into_iter().map(|(code, rows)| {
         let ids: Vec<_> =
-            rows.iter().take(EXAMPLES_MAX).map(|row| text(&row["deviceId"])).collect();
+            rows.iter().take(EXAMPLES_MAX).map(|row| row.device_id.as_str()).collect();
         let more = if rows.len() > EXAMPLES_MAX { ", ..." } else { "" };
-        let description = text(&rows[0]["error"]["description"]);
+        let description = &rows[0].error.description;
         escape(&format!("{} {code} ({}{more}): {description}", rows.len(), ids.join(", ")))
     });
     lines.collect()
@@ -53,7 +62,7 @@ mod tests {
         let rows = ["A", "B", "B", "B", "B"].iter().enumerate().map(|(number, code)| {
             json!({"deviceId": format!("d{number}"), "error": {"code": code, "description": "why"}})
         });
-        let lines = summarize(&rows.collect::<Vec<_>>());
+        let lines = summarize(&serde_json::from_value::<Vec<_>>(rows.collect()).unwrap());
         assert_eq!(lines, ["4 B (d1, d2, d3, ...): why", "1 A (d0): why"]);
     }
 }

@@ -1,6 +1,6 @@
 //! `ironhub import`.
 
-use std::io::{BufRead, BufReader};
+use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -9,6 +9,7 @@ use ironhub_domain::job::TransferView;
 use ironhub_domain::job::transfer::{
     CONFIGURATION_ERRORS_BLOB, CONFIGURATIONS_BLOB, DEVICES_BLOB, ERRORS_BLOB,
 };
+use ironhub_domain::registry::import::fault::{LoggedError, LoggedIdentity};
 use ironhub_domain::registry::{ImportItem, ImportMode};
 use serde_json::{Value, json};
 
@@ -17,7 +18,7 @@ use super::split::DeviceLines;
 use super::watch::run_job;
 use crate::confirmation::{Confirmation, Effect, count};
 use crate::connection::HubConnection;
-use crate::output::{escape, print_json, text};
+use crate::output::{escape, print_json};
 use crate::{CommandError, blob_file, hint};
 
 const EXAMPLES: &str = "\
@@ -145,14 +146,13 @@ async fn report(
                     } else {
                         eprintln!("{}", format_error(&error));
                     }
-                });
-                Ok(())
+                })
             })
             .await?;
     }
     if args.transfer.json {
         let mut shown = json!(job);
-        shown["errors"] = errors.into();
+        shown["errors"] = json!(errors);
         print_json(&shown)?;
     }
     Ok(job)
@@ -165,28 +165,31 @@ struct LogLines {
 }
 
 impl LogLines {
-    fn read(&mut self, piece: &[u8], take: &mut dyn FnMut(Value)) {
+    fn read(&mut self, piece: &[u8], take: &mut dyn FnMut(LoggedError)) -> io::Result<()> {
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
             self.incomplete.extend_from_slice(part);
             if part.ends_with(b"\n") {
                 let line = std::mem::take(&mut self.incomplete);
-                take(serde_json::from_slice(&line).unwrap_or_default());
+                take(serde_json::from_slice(&line)?);
             }
         }
+        Ok(())
     }
 }
 
-fn format_error(error: &Value) -> String {
-    let identity = match (error["deviceId"].as_str(), error["moduleId"].as_str()) {
-        (Some(device), Some(module)) => format!(" {device}/{module}:"),
-        (Some(device), None) => format!(" {device}:"),
-        (None, _) => String::new(),
+fn format_error(error: &LoggedError) -> String {
+    let identity = match &error.identity {
+        Some(LoggedIdentity { device_id, module_id: Some(module) }) => {
+            format!(" {device_id}/{module}:")
+        }
+        Some(LoggedIdentity { device_id, module_id: None }) => format!(" {device_id}:"),
+        None => String::new(),
     };
-    let place = match error["configurationId"].as_str() {
+    let place = match &error.configuration_id {
         Some(id) => format!("configuration {id}"),
-        None => format!("line {}", error["line"]),
+        None => format!("line {}", error.line),
     };
-    escape(&format!("{place}:{identity} {} ({})", text(&error["errorStatus"]), error["errorCode"]))
+    escape(&format!("{place}:{identity} {} ({})", error.error_status, error.error_code))
 }
 
 fn conclude(job: &TransferView, where_to_look: &str) -> Result<(), CommandError> {
@@ -206,21 +209,25 @@ mod tests {
     #[test]
     fn an_error_is_shown_with_its_line() {
         let error = json!({"line": 7, "deviceId": "d", "moduleId": null, "errorCode": 409_001, "errorStatus": "it\nis"});
-        assert_eq!(format_error(&error), "line 7: d: it\\nis (409001)");
+        assert_eq!(
+            format_error(&serde_json::from_value(error).unwrap()),
+            "line 7: d: it\\nis (409001)"
+        );
         let unread = json!({"line": 1, "errorCode": 400_012, "errorStatus": "?"});
-        assert_eq!(format_error(&unread), "line 1: ? (400012)");
+        assert_eq!(format_error(&serde_json::from_value(unread).unwrap()), "line 1: ? (400012)");
     }
 
     #[test]
     fn lines_are_joined_from_pieces_of_any_size() {
-        let text = b"{\"line\":1}\n{\"line\":2}\n";
+        let line = |number| json!({"line": number, "errorCode": 400_012, "errorStatus": "?"});
+        let text = format!("{}\n{}\n", line(1), line(2)).into_bytes();
         for size in 1..=text.len() {
             let mut lines = LogLines::default();
             let mut found = Vec::new();
             for piece in text.chunks(size) {
-                lines.read(piece, &mut |error| found.push(error["line"].as_u64()));
+                lines.read(piece, &mut |error| found.push(error.line)).unwrap();
             }
-            assert_eq!(found, [Some(1), Some(2)], "in pieces of {size}");
+            assert_eq!(found, [1, 2], "in pieces of {size}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Configurations in import and export files: one JSON object on each line (service-protocols.md 2.10). The format is
 //! that of the REST API. Imported lines can also contain an `importMode`.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::metrics::MetricResults;
@@ -10,8 +10,8 @@ use crate::configuration::request::ConfigurationRequest;
 use crate::error::{HubError, refuse, truncate};
 use crate::json::ValueFields;
 use crate::limits::{CONFIGURATION_ID_CHARS_MAX, CONFIGURATION_JSON_BYTES_MAX};
+use crate::registry::import::fault::LoggedError;
 use crate::registry::{IfMatch, ImportMode};
-use crate::twin::Object;
 use crate::twin::parse::read;
 
 /// A valid line.
@@ -85,14 +85,9 @@ fn read_precondition(fields: &ValueFields<'_>) -> Result<IfMatch, HubError> {
 impl ConfigurationFault {
     /// A line of `importConfigErrors.log`, without line break. Line numbers start at 1.
     pub fn log_line(&self, line: u64) -> String {
-        let mut object = Object::new();
         // The id may be any text.
-        let id = truncate(&self.id, CONFIGURATION_ID_CHARS_MAX);
-        object.insert("configurationId".into(), id.into());
-        object.insert("line".into(), line.into());
-        object.insert("errorCode".into(), self.error.code().number.into());
-        object.insert("errorStatus".into(), self.error.client_message().into());
-        Value::Object(object).to_string()
+        let configuration_id = Some(truncate(&self.id, CONFIGURATION_ID_CHARS_MAX));
+        json!(LoggedError { configuration_id, ..LoggedError::new(line, &self.error) }).to_string()
     }
 }
 

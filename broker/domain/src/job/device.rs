@@ -9,7 +9,7 @@ use crate::method::MethodAnswer;
 use crate::time::UnixMs;
 
 /// The reason for which a job failed on a device or module.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct DeviceJobError {
     /// The name of the error code.
     pub code: String,

@@ -124,8 +124,7 @@ impl DeviceJob {
             view.insert("outcome".into(), json!({"deviceMethodResponse": response}));
         }
         if let Some(error) = &self.error {
-            let error = json!({"code": error.code, "description": error.description});
-            view.insert("error".into(), error);
+            view.insert("error".into(), json!(error));
         }
         view.into()
     }

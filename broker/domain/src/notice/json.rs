@@ -1,5 +1,6 @@
 //! The JSON of feedback and file upload notifications (service-protocols.md 3.5, 3.6).
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Notice;
@@ -10,23 +11,35 @@ pub const FEEDBACK_TYPE: &str = "application/vnd.microsoft.iothub.feedback.json"
 /// Content type of a file upload notification.
 pub const FILE_UPLOAD_TYPE: &str = "application/vnd.microsoft.iothub.filenotification.json";
 
+/// An element of a feedback batch.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[allow(missing_docs, reason = "the members are those of service-protocols.md 3.5")]
+pub struct FeedbackRecord {
+    pub original_message_id: String,
+    pub enqueued_time_utc: String,
+    pub status_code: String,
+    pub description: String,
+    pub device_id: String,
+    pub device_generation_id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub module_id: Option<String>,
+}
+
 impl Notice {
     /// The JSON object: an element of a feedback batch, or a whole file upload notification.
     pub fn json(&self) -> Value {
         match self {
             Self::Feedback { original_message_id, identity, generation, status, at } => {
-                let mut record = json!({
-                    "originalMessageId": original_message_id,
-                    "enqueuedTimeUtc": seven_digits(*at),
-                    "statusCode": status.as_str(),
-                    "description": status.as_str(),
-                    "deviceId": identity.device.as_str(),
-                    "deviceGenerationId": generation,
-                });
-                if let (Value::Object(record), Some(module)) = (&mut record, &identity.module) {
-                    record.insert("moduleId".into(), module.as_str().into());
-                }
-                record
+                json!(FeedbackRecord {
+                    original_message_id: original_message_id.clone(),
+                    enqueued_time_utc: seven_digits(*at),
+                    status_code: status.as_str().into(),
+                    description: status.as_str().into(),
+                    device_id: identity.device.as_str().into(),
+                    device_generation_id: generation.clone(),
+                    module_id: identity.module.as_ref().map(|module| module.as_str().into()),
+                })
             }
             Self::FileUpload { device, blob_uri, blob_name, last_updated, bytes, at } => json!({
                 "deviceId": device.as_str(),

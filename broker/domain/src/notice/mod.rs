@@ -8,7 +8,7 @@ mod json;
 use crate::ids::{DeviceId, IdentityId};
 use crate::time::UnixMs;
 
-pub use json::{FEEDBACK_TYPE, FILE_UPLOAD_TYPE};
+pub use json::{FEEDBACK_TYPE, FILE_UPLOAD_TYPE, FeedbackRecord};
 
 /// Each kind has its own queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -14,6 +14,7 @@ use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_api::replies::status::Readiness;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -171,16 +172,10 @@ pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
 fn ready(reasons: Vec<String>, cluster: &ClusterStatus) -> Reply {
     if reasons.is_empty() {
         let leaderless = cluster.partitions.iter().filter(|partition| partition.leader.is_none());
-        let leaderless: Vec<_> = leaderless.map(|partition| partition.name).collect();
-        let body = if leaderless.is_empty() {
-            json!({"status": "ready"})
-        } else {
-            json!({"status": "ready", "partitions_without_leader": leaderless})
-        };
-        json_reply(StatusCode::OK, &body)
+        let partitions_without_leader = leaderless.map(|partition| partition.name).collect();
+        json_reply(StatusCode::OK, &json!(Readiness::Ready { partitions_without_leader }))
     } else {
-        let body = json!({"status": "not ready", "reasons": reasons});
-        json_reply(StatusCode::SERVICE_UNAVAILABLE, &body)
+        json_reply(StatusCode::SERVICE_UNAVAILABLE, &json!(Readiness::NotReady { reasons }))
     }
 }
 

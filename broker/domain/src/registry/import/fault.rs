@@ -1,5 +1,6 @@
 //! Errors of single items in imports and bulk requests.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::{ImportItem, ImportMode};
@@ -17,6 +18,45 @@ pub struct ItemFault {
     /// The requested operation, if it is known.
     pub mode: Option<ImportMode>,
     pub error: HubError,
+}
+
+/// A line of the error log of an import.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LoggedError {
+    /// The id in the line, if it is a configuration.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub configuration_id: Option<String>,
+    /// The ids in the line, if it has a device id.
+    #[serde(flatten)]
+    pub identity: Option<LoggedIdentity>,
+    /// The line number in the import file, from 1. Azure IoT Hub does not have it.
+    pub line: u64,
+    /// The number of the error code.
+    pub error_code: u32,
+    /// The error message.
+    pub error_status: String,
+}
+
+/// The ids of an item that failed. They may be invalid.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[allow(missing_docs, reason = "a comment that only repeats the name does not help")]
+pub struct LoggedIdentity {
+    pub device_id: String,
+    pub module_id: Option<String>,
+}
+
+impl LoggedError {
+    pub(crate) fn new(line: u64, error: &HubError) -> Self {
+        Self {
+            configuration_id: None,
+            identity: None,
+            line,
+            error_code: error.code().number,
+            error_status: error.client_message(),
+        }
+    }
 }
 
 impl ItemFault {
@@ -54,14 +94,10 @@ impl ItemFault {
         object.into()
     }
 
-    /// A line of `importErrors.log`, without line break. The member `line` is the line number in the import file, from
-    /// 1. Azure IoT Hub does not have it.
+    /// A line of `importErrors.log`, without line break.
     pub fn log_line(&self, line: u64) -> String {
-        let mut object =
-            if self.device.is_empty() { Object::new() } else { self.ids_json("deviceId") };
-        object.insert("line".into(), line.into());
-        self.explain(&mut object);
-        Value::Object(object).to_string()
+        let identity = (!self.device.is_empty()).then(|| self.identity());
+        json!(LoggedError { identity, ..LoggedError::new(line, &self.error) }).to_string()
     }
 
     /// Adds the number of the error code, as in Azure IoT Hub, and the error message.
@@ -70,12 +106,19 @@ impl ItemFault {
         object.insert("errorStatus".into(), self.error.client_message().into());
     }
 
-    fn ids_json(&self, name: &str) -> Object {
+    fn identity(&self) -> LoggedIdentity {
         // The ids may be any text.
+        LoggedIdentity {
+            device_id: truncate(&self.device, DEVICE_ID_CHARS_MAX),
+            module_id: self.module.as_deref().map(|id| truncate(id, DEVICE_ID_CHARS_MAX)),
+        }
+    }
+
+    fn ids_json(&self, name: &str) -> Object {
+        let LoggedIdentity { device_id, module_id } = self.identity();
         let mut object = Object::new();
-        object.insert(name.into(), truncate(&self.device, DEVICE_ID_CHARS_MAX).into());
-        let module = self.module.as_deref().map(|id| truncate(id, DEVICE_ID_CHARS_MAX));
-        object.insert("moduleId".into(), json!(module));
+        object.insert(name.into(), device_id.into());
+        object.insert("moduleId".into(), module_id.into());
         object
     }
 }
