@@ -35,8 +35,6 @@ pub struct LinkedHub {
     pub weight: u32,
 }
 
-impl LinkedHub {}
-
 /// Omits the key, so that it cannot appear in logs.
 impl fmt::Debug for LinkedHub {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

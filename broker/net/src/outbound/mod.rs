@@ -45,8 +45,8 @@ pub struct Outbound {
     networks: Networks,
     /// Replaces [`CONNECT_TIME_MAX`].
     connect_time: Option<Duration>,
-    /// Without a file of authorities, it is set by the first use of TLS. `None` if the system has no authorities.
-    tls: Arc<OnceLock<Option<Arc<ClientConfig>>>>,
+    /// Without a file of authorities, it is set by the first use of TLS.
+    tls: Arc<OnceLock<Arc<ClientConfig>>>,
 }
 
 /// Why an outbound request has failed. It never contains the URL, which can have a token.
@@ -98,7 +98,7 @@ impl Outbound {
     /// Reads the additional certificate authorities, a PEM file.
     pub fn new(networks: Networks, ca_file: Option<PathBuf>) -> Result<Self, ClientError> {
         let tls = match ca_file {
-            Some(_) => OnceLock::from(Some(Arc::new(client_config(&Trust { ca_file }, ALPN)?))),
+            Some(_) => OnceLock::from(Arc::new(client_config(&Trust { ca_file }, ALPN)?)),
             None => OnceLock::new(),
         };
         Ok(Self { networks, connect_time: None, tls: Arc::new(tls) })
@@ -141,9 +141,15 @@ impl Outbound {
         tcp: TcpStream,
     ) -> Result<Box<dyn Stream>, OutboundError> {
         let untrusted = || OutboundError::Untrusted { host: host.to_owned() };
-        let config =
-            self.tls.get_or_init(|| client_config(&Trust::default(), ALPN).ok().map(Arc::new));
-        let tls = TlsConnector::from(config.clone().ok_or_else(untrusted)?);
+        let config = match self.tls.get() {
+            Some(config) => config,
+            None => {
+                // A failure is not stored: the next request may find the authorities of the system.
+                let config = client_config(&Trust::default(), ALPN).map_err(|_| untrusted())?;
+                self.tls.get_or_init(|| Arc::new(config))
+            }
+        };
+        let tls = TlsConnector::from(config.clone());
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|error| OutboundError::io(host, io::Error::other(error)))?;
         let stream = tls.connect(name, tcp).await.map_err(|error| {

@@ -12,6 +12,7 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::fault_injection::FaultRequest;
 use ironhub_domain::json::{self, TextFields};
 use ironhub_domain::limits::{BATCH_MESSAGES_MAX, D2C_MESSAGE_BYTES_MAX};
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -98,14 +99,16 @@ pub(super) fn single(
 
 /// Parses a batch. A single invalid message refuses all of them. Their total size is limited to 256 KiB.
 pub(super) fn batch(text: &[u8]) -> Result<Vec<D2cMessage>, HttpError> {
-    let items: Vec<Box<RawValue>> = json::parse(text, "an array of messages")?;
-    if items.is_empty() {
+    // Counts first, without allocating anything for the items.
+    let count = json::parse::<Vec<IgnoredAny>>(text, "an array of messages")?.len();
+    if count == 0 {
         return Err(HubError::InvalidArgument("the batch has no messages".into()).into());
     }
-    if items.len() > BATCH_MESSAGES_MAX {
+    if count > BATCH_MESSAGES_MAX {
         let why = format!("too many messages in the batch, the maximum is {BATCH_MESSAGES_MAX}");
         return Err(HubError::InvalidArgument(why).into());
     }
+    let items: Vec<Box<RawValue>> = json::parse(text, "an array of messages")?;
     let mut size = 0;
     let mut messages = Vec::with_capacity(items.len());
     for (at, item) in items.iter().enumerate() {
