@@ -48,19 +48,21 @@ class Netcat:
         self.process = subprocess.Popen(
             ["nc", "127.0.0.1", "7000"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )
-        self.output = Inbox("line")
+        # Events can arrive at any time, also before the response to `listen` (gateway.md 4).
+        self.responses, self.events = Inbox("response"), Inbox("event")
         threading.Thread(target=self.read, daemon=True).start()
         self.first = self.ask(f"attach {device.id} {key or device.primary}")
 
     def read(self):
         for line in self.process.stdout:
-            self.output.put(line.rstrip("\n"))
-        self.output.put("disconnected")
+            inbox = self.responses if line.startswith(("ok", "error")) else self.events
+            inbox.put(line.rstrip("\n"))
+        self.responses.put("disconnected")
 
     def ask(self, line):
         self.process.stdin.write(line + "\n")
         self.process.stdin.flush()
-        return self.output.take()
+        return self.responses.take()
 
     def is_disconnected(self):
         """netcat notices the end of its connection when it sends the next line."""
@@ -101,13 +103,13 @@ def test_netcat_is_a_device(hub, device, service, lines):
     assert service.twin(device).properties.reported["on"] is True
     assert person.ask("listen") == "ok"
     service.send(device.id, "hello", level="7")
-    number = person.output.take().split(" ")[1]
+    number = person.events.take().split(" ")[1]
     assert person.ask(f"complete {number}") == "ok"
     assert hub.registry.queued(device.id) == 0
     answered = []
     caller = threading.Thread(target=lambda: answered.append(service.invoke(device, "reboot", {"delay": 1})))
     caller.start()
-    _, call, name, payload = person.output.take().split(" ", 3)
+    _, call, name, payload = person.events.take().split(" ", 3)
     assert (name, json.loads(payload)) == ("reboot", {"delay": 1})
     assert person.ask(f'answer {call} 201 {{"done":true}}') == "ok"
     caller.join(LIMIT)

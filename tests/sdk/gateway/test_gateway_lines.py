@@ -83,7 +83,7 @@ def test_a_device_is_detached_after_a_line_that_is_too_long(hub, device, service
         until(lambda: hub.registry.get(device.id).json["connectionState"] == "Disconnected", "the device is detached")
         again = Netcat(device)
         assert (again.first, again.ask("listen")) == ("ok", "ok")
-        assert again.output.take().endswith(" later")
+        assert again.events.take().endswith(" later")
         again.close()
 
 
@@ -105,15 +105,12 @@ def test_a_device_gets_each_change_of_desired_properties_once(hub, device, servi
         person = Netcat(device)
         for command in commands:
             assert person.ask(command).startswith("ok")
-        person.process.stdin.write("listen\n")
-        person.process.stdin.flush()
-        lines = [person.output.take()]
-        if lines == ["ok"]:
-            service.patch_desired(device, {"next": len(commands)})
-        lines.append(person.output.take())
+        assert person.ask("listen") == "ok"
+        service.patch_desired(device, {"next": len(commands)})
+        kind, _, event = person.events.take().partition(" ")
         person.close()
-        (event,) = [line for line in lines if line.startswith("desired ")]
-        return json.loads(event.partition(" ")[2]).keys() - {"$version"}
+        assert kind == "desired"
+        return json.loads(event).keys() - {"$version"}
 
     service.patch_desired(device, {"first": 1})
     assert listen() == {"first"}
