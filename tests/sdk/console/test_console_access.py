@@ -212,6 +212,34 @@ def test_invented_codes_from_one_address_do_not_wait_for_each_other(hub, provide
         assert [error for error in pool.map(call_back, range(20)) if "invalid_grant" not in error] == []
 
 
+def test_no_response_has_keys_that_the_browser_has_not_asked_for(hub, new_person):
+    owner = new_person()
+    owner.sign_in(hub.service, "https://localhost/")
+    enrollment = {"attestation": {"type": "symmetricKey"}}
+    for_owners = [
+        ("PUT", "/devices/secret", {"deviceId": "secret"}),
+        ("GET", "/devices/secret", None),
+        ("GET", "/devices", None),
+        ("PUT", "/devices/secret/modules/m", {"deviceId": "secret", "moduleId": "m"}),
+        ("GET", "/devices/secret/modules", None),
+        ("PUT", "/enrollments/secret", enrollment),
+        ("POST", "/enrollments/secret/attestationmechanism", None),
+    ]
+    for_nobody = [
+        ("PUT", "/enrollmentGroups/secret?keys=true", enrollment),
+        ("PUT", "/policies/secret?keys=true", {"rights": "RegistryRead"}),
+        ("POST", "/policies/secret/regenerate?keys=true", {"key": "secondary"}),
+        ("GET", "/policies?keys=true", None),
+    ]
+    key = re.compile(r'"[A-Za-z0-9+/]{43,}={0,2}"')
+    for method, path, body in for_owners + for_nobody:
+        status, text = owner.request(method, path, body)
+        assert status in (200, 201) and not key.search(text), (method, path, text)
+    for method, path, _ in for_owners:
+        if method != "PUT":
+            assert key.search(owner.request(method, f"{path}?keys=true")[1]), (method, path)
+
+
 def test_key_of_a_connection_string_stays_in_the_page_and_ends_its_session(hub, new_person):
     policy = hub.registry.request("PUT", "/policies/readers", {"rights": "RegistryRead"}).json
     key = policy["primaryKey"]

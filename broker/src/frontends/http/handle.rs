@@ -54,7 +54,7 @@ where
     {
         matched = Err(error);
     }
-    let visit = head.extensions.get::<roles::Visit>().cloned();
+    let is_of_console = head.extensions.get::<roles::Visit>().is_some();
     let audited =
         matched.as_ref().ok().and_then(|matched| audit::Entry::of(matched, &head, context));
     let of_provisioning = matched.as_ref().is_ok_and(|matched| matched.operation.of_provisioning);
@@ -92,15 +92,15 @@ where
     if !waits && !is_gone && !is_revoked {
         body::discard(body).await;
     }
-    let reply = outcome.unwrap_or_else(|error| refuse(&error, of_provisioning));
+    let mut reply = outcome.unwrap_or_else(|error| refuse(&error, of_provisioning));
     count_response(label, reply.status().as_u16());
     if let Some(entry) = audited {
         entry.log(&reply);
     }
-    match visit {
-        Some(visit) => visit.finish(reply).await,
-        None => reply,
+    if is_of_console {
+        ironhub_console::protect(reply.headers_mut());
     }
+    reply
 }
 
 fn is_for_other_hub(headers: &HeaderMap, context: &HttpContext) -> bool {

@@ -122,7 +122,7 @@ pub struct Operation {
     /// The lowest role of a console session that may use it. Without one, the console cannot use it. Exports, backups and the
     /// keys of the hub must have none: they would bring keys to a browser.
     pub(super) role: Option<Role>,
-    /// The keys in its responses. An operation with a role must name them.
+    /// The keys in its responses. An operation with a role must name them, and its handler must obey `roles::hides_keys`.
     pub(super) keys: Option<KeysOf>,
     pub(super) summary: &'static str,
     pub(super) body: Option<Content>,

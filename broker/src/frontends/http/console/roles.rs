@@ -1,18 +1,16 @@
-//! Checks the role of a console session against [`Operation::role`], and removes keys from its responses.
+//! Checks the role of a console session against [`Operation::role`], and decides whether it gets keys.
 
 use http::request::Parts;
-use http_body_util::{BodyExt, Full};
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use ironhub_console::find_cookie;
 use ironhub_domain::HubError;
 use ironhub_domain::console::{ConsoleSession, Person, Role, SESSION_COOKIE};
-use serde_json::Value;
 use tracing::info;
 
 use super::open_session;
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
-use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::errors::HttpError;
 use crate::frontends::http::operation::{KeysOf, Operation};
 use crate::frontends::http::service::request::parameter;
 use crate::frontends::http::{HttpContext, audit};
@@ -67,30 +65,9 @@ pub(crate) async fn admit(
     Ok(())
 }
 
-impl Visit {
-    /// Prepares a response for the browser.
-    pub(crate) async fn finish(self, reply: Reply) -> Reply {
-        let (mut head, body) = reply.into_parts();
-        ironhub_console::protect(&mut head.headers);
-        if !self.hides_keys {
-            return Reply::from_parts(head, body);
-        }
-        let Ok(body) = body.collect().await;
-        let mut json = serde_json::from_slice(&body.to_bytes()).unwrap_or_default();
-        remove_keys(&mut json);
-        Reply::from_parts(head, Full::new(json.to_string().into()))
-    }
-}
-
-fn remove_keys(json: &mut Value) {
-    match json {
-        Value::Array(elements) => elements.iter_mut().for_each(remove_keys),
-        Value::Object(members) => {
-            members.retain(|name, _| name != "primaryKey" && name != "secondaryKey");
-            members.values_mut().for_each(remove_keys);
-        }
-        _ => {}
-    }
+/// Whether the response to this request must not contain keys. The handler of each operation with [`Operation::keys`] asks.
+pub(crate) fn hides_keys(head: &Parts) -> bool {
+    head.extensions.get::<Visit>().is_some_and(|visit| visit.hides_keys)
 }
 
 #[cfg(test)]

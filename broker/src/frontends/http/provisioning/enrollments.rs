@@ -1,6 +1,7 @@
 //! `/enrollments` and `/enrollmentGroups`. The keys of an enrollment create devices, so reading them needs RegistryWrite.
 
 use futures_util::future::join_all;
+use http::request::Parts;
 use ironhub_api::requests::provisioning::{
     DeleteEnrollment, EnrollmentView, GetEnrollment, ListEnrollments, PutEnrollment,
 };
@@ -21,7 +22,7 @@ use super::pages::{self, Slice};
 use super::registrations;
 use crate::frontends::http::audit::Batch;
 use crate::frontends::http::body::read_large;
-use crate::frontends::http::console::roles::Visit;
+use crate::frontends::http::console::roles::{Visit, hides_keys};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, Content, DONE, Json, KeysOf, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE,
@@ -240,7 +241,7 @@ async fn put(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     if is_of_console && let Some(webhook) = &mut view.enrollment.webhook {
         webhook.url = webhook.public_url().to_owned();
     }
-    Ok(json_reply(&to_json(&view, Secrets::Include, router)))
+    Ok(json_reply(&to_json(&view, permitted_secrets(call.head), router)))
 }
 
 async fn delete(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
@@ -253,7 +254,11 @@ async fn delete(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError
 async fn attestation(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     let id = read_id(kind, call.id())?;
     let view = call.context.router.call(GetEnrollment { id }).await?;
-    typed_reply(&view.enrollment.attestation_view(Secrets::Include))
+    typed_reply(&view.enrollment.attestation_view(permitted_secrets(call.head)))
+}
+
+fn permitted_secrets(head: &Parts) -> Secrets {
+    if hides_keys(head) { Secrets::Omit } else { Secrets::Include }
 }
 
 fn read_id(kind: EnrollmentKind, text: &str) -> Result<EnrollmentId, HubError> {

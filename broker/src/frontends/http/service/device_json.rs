@@ -2,6 +2,7 @@
 //!
 //! All members of Azure IoT Hub are written, and times that were never set are in the year 1.
 
+use http::request::Parts;
 use ironhub_api::replies::identities::{
     Capabilities, ConnectionState, Credentials, Device, DeviceDetails, Identity, Keys,
 };
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::request::typed_reply;
 use super::routing::with_etag;
+use crate::frontends::http::console::roles::hides_keys;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::router::request::DeviceView;
 
@@ -64,12 +66,22 @@ pub fn write(device: &DeviceView) -> Device {
     }
 }
 
+/// Removes the keys if the request is from a console session that may not see them.
+pub(super) fn redact<D>(mut identity: Identity<D>, head: &Parts) -> Identity<D> {
+    if hides_keys(head) {
+        identity.authentication.symmetric_key = Keys::default();
+    }
+    identity
+}
+
 /// With `sent`, the response contains only keys that the request contained. Reading keys requires `RegistryRead`, but some
 /// policies have only `RegistryWrite`.
 pub(super) fn identity_reply<D: serde::Serialize>(
-    mut identity: Identity<D>,
+    identity: Identity<D>,
+    head: &Parts,
     sent: Option<&AuthenticationRequest>,
 ) -> Result<Reply, HttpError> {
+    let mut identity = redact(identity, head);
     let keys = &mut identity.authentication.symmetric_key;
     match sent {
         Some(AuthenticationRequest::Sas(sent)) => {

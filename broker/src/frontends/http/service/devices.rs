@@ -14,7 +14,7 @@ use ironhub_domain::limits::DEVICE_LIST_MAX;
 use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 use ironhub_wire::query_string;
 
-use super::device_json::{self, identity_reply, write};
+use super::device_json::{self, identity_reply, redact, write};
 use super::request::{if_match, no_content, parameter, typed_reply};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
@@ -33,7 +33,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("List devices, sorted by id", &[(200, List("Device"))])
     .query(&[("top", "Top"), ("after", "Id"), ("prefix", "Id")]),
     Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |call| {
-        Box::pin(get(call.id(), call.context))
+        Box::pin(get(call.id(), call.head, call.context))
     })
     .role(Role::Viewer)
     .returns(KeysOf::Device)
@@ -99,13 +99,13 @@ async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let prefix = prefix.as_ref().map_or("", DeviceId::as_str);
     devices.retain(|device| device.identity.id.as_str().starts_with(prefix));
     devices.truncate(top);
-    typed_reply(&Vec::from_iter(devices.iter().map(write)))
+    typed_reply(&Vec::from_iter(devices.iter().map(|device| redact(write(device), head))))
 }
 
 /// `GET /devices/{id}`.
-async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
+async fn get(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
     let device = device_id(id)?;
-    identity_reply(write(&context.router.call(GetDevice { device }).await?), None)
+    identity_reply(write(&context.router.call(GetDevice { device }).await?), head, None)
 }
 
 /// `PUT /devices/{id}`.
@@ -117,11 +117,11 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let request = device_json::read(id, &text)?;
     let Some(condition) = condition else {
         let device = router.call(PutDevice { mode: PutMode::Create, request }).await?;
-        return identity_reply(write(&device), None);
+        return identity_reply(write(&device), call.head, None);
     };
     let sent = (!call.sender.may_read()).then(|| request.authentication.clone());
     let device = router.call(PutDevice { mode: PutMode::Update(condition), request }).await?;
-    identity_reply(write(&device), sent.as_ref())
+    identity_reply(write(&device), call.head, sent.as_ref())
 }
 
 /// `POST /devices/{id}/disable` and `/enable`. Unlike PUT, they cannot give a device a key that the caller knows.

@@ -7,7 +7,7 @@ use ironhub_domain::console::Role;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::registry::PutMode;
 
-use super::device_json::identity_reply;
+use super::device_json::{identity_reply, redact};
 use super::module_json;
 use super::request::{if_match, no_content, typed_reply};
 use crate::frontends::http::HttpContext;
@@ -69,7 +69,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let IdentityId { device, .. } = call.identity()?;
     let modules = call.context.router.call(ListModules { device }).await?;
-    typed_reply(&Vec::from_iter(modules.iter().map(module_json::write)))
+    typed_reply(&Vec::from_iter(
+        modules.iter().map(|module| redact(module_json::write(module), call.head)),
+    ))
 }
 
 /// `GET /devices/{id}/modules/{mid}`.
@@ -77,6 +79,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let (device, module) = module(&call)?;
     identity_reply(
         module_json::write(&call.context.router.call(GetModule { device, module }).await?),
+        call.head,
         None,
     )
 }
@@ -91,7 +94,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let may_read = matches!(mode, PutMode::Create) || call.sender.may_read();
     let sent = (!may_read).then(|| wanted.authentication.clone());
     let module = call.context.router.call(PutModule { mode, request: wanted }).await?;
-    identity_reply(module_json::write(&module), sent.as_ref())
+    identity_reply(module_json::write(&module), call.head, sent.as_ref())
 }
 
 /// `DELETE /devices/{id}/modules/{mid}`.

@@ -5,6 +5,7 @@
 //! {"keyName":"reader","primaryKey":"…","secondaryKey":"…","rights":"RegistryRead, ServiceConnect"}
 //! ```
 
+use http::request::Parts;
 use hyper::StatusCode;
 use ironhub_api::replies::management::{PolicyResource, ResourceList};
 use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
@@ -16,7 +17,7 @@ use ironhub_domain::registry::PolicyKey;
 
 use super::request::{no_content, typed_reply};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
-use crate::frontends::http::console::roles::Visit;
+use crate::frontends::http::console::roles::{Visit, hides_keys};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, Content, DONE, Json, KeysOf, OBJECT, OWNER, Operation, Path, Subject,
@@ -77,7 +78,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 const POLICY: &[(u16, Content)] = &[(200, Json("Policy"))];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
-    let value = call.context.router.policies().iter().map(write).collect();
+    let value =
+        call.context.router.policies().iter().map(|policy| write(policy, call.head)).collect();
     typed_reply(&ResourceList { value })
 }
 
@@ -85,7 +87,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let policies = call.context.router.policies();
     let found = policies.get(call.name());
     let found = found.ok_or_else(|| HubError::PolicyNotFound(call.name().to_owned()))?;
-    typed_reply(&write(found))
+    typed_reply(&write(found, call.head))
 }
 
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -99,7 +101,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
         return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
     }
     let (policy, is_new) = hub.call(PutPolicy { policy }).await?;
-    let mut reply = typed_reply(&write(&policy))?;
+    let mut reply = typed_reply(&write(&policy, call.head))?;
     if is_new {
         *reply.status_mut() = StatusCode::CREATED;
     }
@@ -123,7 +125,7 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
         // Clients of a policy always need one valid key.
         .filter(|key| *key != PolicyKey::Both)
         .ok_or_else(|| HttpError::Json("key must be one of: primary, secondary, swap".into()))?;
-    typed_reply(&write(&hub.call(RegeneratePolicyKey { name, key }).await?))
+    typed_reply(&write(&hub.call(RegeneratePolicyKey { name, key }).await?, call.head))
 }
 
 /// Parses the body. The hub creates keys that are empty.
@@ -146,9 +148,10 @@ fn read(name: &str, body: &[u8]) -> Result<Policy, HttpError> {
     })
 }
 
-fn write(policy: &Policy) -> PolicyResource {
+fn write(policy: &Policy, head: &Parts) -> PolicyResource {
     let rights = policy.permissions.to_string();
-    PolicyResource { key_name: policy.name.clone(), keys: policy.keys.clone(), rights }
+    let keys = if hides_keys(head) { SymmetricKeys::default() } else { policy.keys.clone() };
+    PolicyResource { key_name: policy.name.clone(), keys, rights }
 }
 
 #[cfg(test)]
