@@ -14,7 +14,7 @@ use super::configuration::parse_pair;
 use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::duration::parse_seconds;
-use super::output::{escape, label, print_json, println};
+use super::output::{escape, label, note_missing_nodes, print_json, println};
 use super::resource::{ListArgs, Listing, check_replacement, report_deletion};
 use super::{CommandError, hint};
 
@@ -271,6 +271,8 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
         let health = rest.endpoint_health(&name).await?;
         endpoints.push(ListedEndpoint { name, kind, settings, destination, health });
     }
+    let missing = endpoints.iter().map(|endpoint| &endpoint.health.missing_nodes);
+    note_missing_nodes(missing.max_by_key(|nodes| nodes.len()).map_or(&[], Vec::as_slice));
     LISTING.print(&endpoints, args.json)
 }
 

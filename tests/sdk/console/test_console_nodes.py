@@ -88,6 +88,10 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
         )
         person.open("?figures=1")
         person.sees("Its connections were lost with it", "Recent problems of clients")
+        person.sees("Node 3 did not answer", "Recent problems of clients")
+        ironhub(hub.nodes[0], "endpoint", "create", "webhook", "hook", "--url", "https://example.test/")
+        for command in ("endpoint list", "enrollment log", "device log", "key list", "log-level"):
+            assert "node 3 did not answer" in ironhub(hub.nodes[0], *command.split()).stderr, command
         person.press("g", "c")
 
         hub.nodes[1].kill()

@@ -5,6 +5,8 @@ use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
+use super::MissingNode;
+
 /// `GET /provisioning`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -24,7 +26,7 @@ pub struct ProvisioningStatus {
 pub struct AttemptLog {
     /// Newest first.
     pub entries: Vec<Attempt>,
-    pub missing_nodes: Vec<NodeId>,
+    pub missing_nodes: Vec<MissingNode>,
 }
 
 /// An attempt of a device to register.

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use super::ReportArgs;
 use crate::CommandError;
-use crate::output::print_json;
+use crate::output::{escape, print_json};
 
 /// Time in which the hub must respond again, for example after a change of the leader.
 const RETRY_TIME: Duration = Duration::from_secs(60);
@@ -24,11 +24,11 @@ pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> 
     let files = verify_files(&rest).await?;
     let differ = partitions.iter().filter(|partition| !partition.equal);
     let mut problems: Vec<String> = differ
-        .map(|partition| format!("partition {}: {:?}", partition.name, partition.reason))
+        .map(|partition| format!("partition {}: {}", partition.name, escape(&partition.reason)))
         .collect();
     for VerifiedFiles { id, failed, reason, .. } in &files {
         if let Some(reason) = reason {
-            problems.push(format!("the files of node {id} were not verified: {reason:?}"));
+            problems.push(format!("the files of node {id} were not verified: {}", escape(reason)));
         } else if *failed > 0 {
             problems.push(format!("node {id} has no intact copy of {failed} files; see its log"));
         }

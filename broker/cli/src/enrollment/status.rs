@@ -3,7 +3,7 @@
 use clap::{Args, value_parser};
 use ironhub_api::replies::provisioning::Attempt;
 
-use crate::output::{escape, escape_optional, print_fields, print_json};
+use crate::output::{escape, escape_optional, note_missing_nodes, print_fields, print_json};
 use crate::resource::{ListArgs, Listing};
 use crate::{CommandError, hint};
 
@@ -65,8 +65,6 @@ pub(super) async fn log(args: &LogArgs) -> Result<(), CommandError> {
     if let Some(fix) = entries.last().and_then(|entry| entry.fix.as_deref()) {
         hint(fix);
     }
-    for node in log.missing_nodes {
-        eprintln!("node {node} did not answer, so its entries are missing");
-    }
+    note_missing_nodes(&log.missing_nodes);
     Ok(())
 }

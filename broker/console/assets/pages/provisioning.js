@@ -103,16 +103,14 @@ export function provisioning(visit) {
     section(
       "Last attempts",
       null,
-      whenLoaded(log, ({ entries, missingNodes }) => [
+      whenLoaded(log, ({ entries }) =>
         table(
           "Last attempts",
           ["Time", "Registration", "Result", "Client"],
           entries.map(attemptRow),
           `No device has tried to register${id ? ` with this ${showsGroup() ? "group" : "id"}` : ""} since the nodes started.`,
         ),
-        missingNodes?.length > 0 &&
-          h("p.quiet", `Attempts at node ${missingNodes.join(" and ")} are missing, because it does not answer.`),
-      ]),
+      ),
     ),
     enrollmentsView(
       KINDS.group,

@@ -134,8 +134,13 @@ export function failure(error) {
 
 /** The view of data that may not have arrived. @param {import("./state.js").Resource} resource @param {(data: any) => any} view */
 export function whenLoaded(resource, view) {
-  if (resource.data !== undefined) return view(resource.data);
+  if (resource.data !== undefined) return [view(resource.data), missingNodesView(resource.data?.missingNodes)];
   return resource.error ? failure(resource.error) : waiting("Loading…");
+}
+
+/** Says which nodes are not part of a response. @param {{node: number}[]} missing */
+function missingNodesView(missing = []) {
+  return missing.map(({ node }) => h("p.quiet", `Node ${node} did not answer, so its part is missing.`));
 }
 
 /** @param {string} role @param {string} what */

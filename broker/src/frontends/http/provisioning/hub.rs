@@ -125,7 +125,7 @@ async fn log(call: Call<'_>) -> Result<Reply, HttpError> {
     }
     typed_reply(&AttemptLog {
         entries: attempts.iter().map(|(node, attempt)| describe_attempt(*node, attempt)).collect(),
-        missing_nodes: missing.iter().map(|missing| missing.node).collect(),
+        missing_nodes: missing,
     })
 }
 
