@@ -176,4 +176,6 @@ def test_data_directory_of_another_format_is_refused_before_its_storage_is_opene
     for command in (["serve"], ["cluster", "recover"]):
         output = run(*command, "--data-dir", str(tmp_path), expect=1, cwd=tmp_path)
         assert "has format 3" in output and "empty directory" in output
+    (tmp_path / "node.json").write_text("{}")
+    assert "names no format" in run("serve", "--data-dir", str(tmp_path), expect=1, cwd=tmp_path)
     assert not [path for path in tmp_path.iterdir() if path.is_dir()]

@@ -305,15 +305,20 @@ pub(crate) fn check_format(dir: &Path) -> anyhow::Result<()> {
         format: u32,
     }
     for path in NodeFile::paths(dir) {
-        // `NodeFile::read` reports a damaged file.
-        if let Ok(Header { format }) = serde_json::from_str(&read_if_exists(&path)?) {
-            anyhow::ensure!(
-                format == FORMAT,
-                "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use the \
-                 version that has created it, or choose an empty directory with --data-dir",
-                dir.display()
-            );
+        let text = read_if_exists(&path)?;
+        if text.is_empty() {
+            continue;
         }
+        let Header { format } = serde_json::from_str(&text)
+            .with_context(|| format!("{} names no format; restore the file", path.display()))?;
+        anyhow::ensure!(
+            format == FORMAT,
+            "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use the \
+             version that has created it, or choose an empty directory with --data-dir",
+            dir.display()
+        );
+        // The second file is only a copy.
+        break;
     }
     Ok(())
 }
