@@ -56,6 +56,8 @@ REFUSED = [
     ("PUT /enrollmentGroups/g", KEYS | {"initialTwin": {"properties": {"desire": {"a": 1}}}}, "use desired"),
     ("PUT /jobs/v2/later", JOB | {"queryCondition": "tags.b = 1", "startTim": "2099-01-01T00:00:00Z"}, "use startTime"),
     ("PUT /jobs/v2/some", JOB | {"queryConditions": "tags.b = 1"}, "use queryCondition"),
+    ("PUT /jobs/v2/routed", JOB | {"condition": "tags.b = 1"}, "use queryCondition"),
+    ("PUT /jobs/v2/targeted", JOB | {"targetCondition": "tags.b = 1"}, "use queryCondition"),
     (
         "POST /jobs/create",
         {"type": "export", "outputBlobContainerUri": "https://example.test/c?sig=a", "excludeKeyInExport": True},

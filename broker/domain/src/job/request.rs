@@ -49,6 +49,13 @@ impl JobRequest {
         {
             return refuse(format!("jobId in the body must match the id {id} in the path"));
         }
+        // Java's SDK omits the condition of a job for all devices. Other operations have these names for a condition.
+        if !members.has("queryCondition")
+            && let Some(name) =
+                ["condition", "targetCondition", "query"].iter().find(|name| members.has(name))
+        {
+            return refuse(format!("unknown member {name:?}; use queryCondition"));
+        }
         let query_condition = members.text("queryCondition")?.unwrap_or_default();
         if query_condition.chars().count() > QUERY_CHARS_MAX {
             return refuse(format!(
