@@ -55,7 +55,8 @@ def events():
 
     async def on_event(partition, event):
         sender = event.system_properties[b"iothub-connection-device-id"].decode()
-        print(f"{sender} sent: {event.body_as_str()}", flush=True)
+        body = b"".join(event.body).decode(errors="replace")  # A device can send any bytes.
+        print(f"{sender} sent: {body}", flush=True)
 
     asyncio.run(client.receive(on_event, starting_position="-1"))
 
