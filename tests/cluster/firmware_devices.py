@@ -13,6 +13,7 @@ from collections import Counter
 from pathlib import Path
 
 from content import generate
+from streams import abort
 
 # A device gives up after this time without data, and after this many attempts.
 SILENT_SECONDS = 120
@@ -79,7 +80,7 @@ class Devices:
                 self.running -= 1
             return True
         finally:
-            writer.transport.abort()
+            abort(writer)
 
     async def run_device(self, address):
         """Retries, so that a hub that refuses downloads does not get a smaller load."""

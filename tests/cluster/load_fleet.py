@@ -20,6 +20,7 @@ from load import Load
 from load_plain import FAILURES
 from load_services import Caller
 from mqtt import PUBACK, Mqtt
+from streams import abort
 
 # The seconds between the requests of an idle device, a busy device, and its service.
 IDLE_INTERVAL, BUSY_INTERVAL, SERVICE_INTERVAL = 40, 0.5, 0.7
@@ -89,7 +90,7 @@ class Node:
         except FAILURES:
             pass
         if client:
-            client.writer.transport.abort()
+            abort(client.writer)
         await rest(0.3)
         return None
 
@@ -129,7 +130,7 @@ class IdleDevice:
         if self.client:
             self.history.note("disconnected", self.id, "hub" if self.client.writer.is_closing() else "device")
             self.subscribed.clear()
-            self.client.writer.transport.abort()
+            abort(self.client.writer)
             self.client = None
 
     async def work(self):

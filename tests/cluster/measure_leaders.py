@@ -27,6 +27,7 @@ from measure_load import (
 from measurements import directory, show
 from mqtt import Mqtt
 from waiting import LIMIT, until
+from streams import abort
 
 PAYLOAD = bytes(256)
 # The speed of a machine varies, so a measurement fails only at this multiple of its limit.
@@ -80,7 +81,7 @@ class Session:
 
     def close(self):
         if self.client:
-            self.client.writer.transport.abort()
+            abort(self.client.writer)
 
 
 async def send_all(sessions):

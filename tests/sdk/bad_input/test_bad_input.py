@@ -4,6 +4,7 @@ import asyncio
 
 import eventhub
 from mqtt import Mqtt, packet, text
+from streams import abort
 
 CONNECT_TWICE = packet(0x10, text("MQTT") + b"\x04\xc2\x00\x3c" + text("x") + text("y") + text("z"))
 
@@ -104,4 +105,4 @@ async def test_client_that_does_not_read_does_not_block_others(hub, device):
     bystander = await Mqtt.connect(other)
     await bystander.send_acked(other.topic, "not blocked")
     await bystander.disconnect()
-    client.writer.transport.abort()
+    abort(client.writer)

@@ -17,6 +17,7 @@ from raw_http import API, Http, by_device, call, target
 from raw_link import ACCEPTED, REJECTED
 from raw_message import message
 from raw_service import Service, invoke, request
+from streams import abort
 
 EVENTS, BATCH = "messages/events", "application/vnd.microsoft.iothub.json"
 LIMIT_BYTES = 262_144
@@ -167,12 +168,12 @@ async def test_incomplete_body_is_not_stored(hub, device):
             http.head("POST", target(device, EVENTS), Authorization=device.token(), Content_Length=length)
             http.send(sent)
             await http.writer.drain()
-            http.writer.transport.abort()
+            abort(http.writer)
         http = await Http.open(hub)
         http.head("POST", target(device, EVENTS), Authorization=device.token(), Transfer_Encoding="chunked")
         http.send(b"5\r\nhello\r\n")
         await http.writer.drain()
-        http.writer.transport.abort()
+        abort(http.writer)
         # If the body is longer than announced, the rest counts as the next request, which is invalid.
         http = await Http.open(hub)
         http.head("POST", target(device, EVENTS), Authorization=device.token(), Content_Length=2)

@@ -8,6 +8,7 @@ import pytest
 
 from raw_bystander import bystander
 from raw_http import Http, by_device, call
+from streams import abort
 
 
 async def storage_info(device, name, expect=200):
@@ -242,7 +243,7 @@ async def test_incomplete_upload_creates_no_blob(hub, device):
             http.head("PUT", address(given), x_ms_blob_type="BlockBlob", **framing)
             http.send(b"7d000\r\n" * chunked + b"y" * 500_000)
             await http.writer.drain()
-            http.writer.transport.abort()
+            abort(http.writer)
         assert (await get(hub, given)).status == 404
         # A second client uploads the same blob while the first one is still sending. Then the first one aborts.
         slow = await Http.open(hub)
@@ -250,7 +251,7 @@ async def test_incomplete_upload_creates_no_blob(hub, device):
         slow.send(b"slow")
         await slow.writer.drain()
         assert (await put(hub, address(given), b"whole")).status == 201
-        slow.writer.transport.abort()
+        abort(slow.writer)
         assert (await get(hub, given)).body == b"whole"
         assert (await put(hub, address(given), b"again", If_None_Match="*")).status == 409
         for range_, statuses in [

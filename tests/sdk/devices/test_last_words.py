@@ -18,6 +18,7 @@ from raw_message import message
 from raw_mqtt import MqttDevice
 from raw_service import FEEDBACK, Service, service_token
 from waiting import until
+from streams import abort
 
 COMMANDS = 16
 REPORTS = 20
@@ -38,7 +39,7 @@ async def close(writer, how):
             fcntl.ioctl(raw, termios.TIOCOUTQ, unsent)
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         raw.detach()
-        writer.transport.abort()
+        abort(writer)
     else:
         writer.close()
 

@@ -7,6 +7,7 @@ import eventhub
 from mqtt import Mqtt
 from raw_mqtt import MqttDevice
 from waiting import LIMIT, until
+from streams import abort
 
 
 async def test_second_connection_replaces_the_first(hub, device):
@@ -64,7 +65,7 @@ async def test_will_is_published_only_after_a_lost_connection(hub, device):
     await client.disconnect()
     client = await Mqtt.connect(device, will=will)
     await client.send_acked(device.topic, "two")
-    client.writer.transport.abort()
+    abort(client.writer)
     events = await asyncio.to_thread(eventhub.wait_for, hub, device.id, 3)
     assert [eventhub.body(event) for event in events] == [b"one", b"two", b"the will"]
     properties = {**events[2]["app"], **events[2]["system"]}

@@ -12,6 +12,7 @@ from mqtt import Mqtt, packet, text
 from raw_mqtt import MqttDevice
 from raw_service import Service, invoke, update_twin
 from raw_websocket import WebSocket
+from streams import abort
 
 
 async def test_topic_filters_match_as_in_mqtt(hub, device):
@@ -101,7 +102,7 @@ async def test_lost_connections_do_not_lose_a_message(hub, device):
         mqtt = await MqttDevice.login(device)
         await mqtt.subscribe(f"devices/{device.id}/messages/devicebound/#")
         assert (await mqtt.message())[1] == b"x"
-        mqtt.writer.transport.abort()
+        abort(mqtt.writer)
     mqtt = await MqttDevice.login(device)
     await mqtt.subscribe(f"devices/{device.id}/messages/devicebound/#")
     *_, number = await mqtt.message()

@@ -11,6 +11,7 @@ from mqtt import Mqtt
 from raw_device import RawDevice
 from routing import Reader, event_log, put, route
 from waiting import until
+from streams import abort
 
 SOURCES = ["TwinChangeEvents", "DeviceLifecycleEvents", "DeviceConnectionStateEvents"]
 TIME = re.compile(r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z$")
@@ -130,7 +131,7 @@ async def test_connection_state_events_have_an_order_and_a_reason(hub, device, r
     first = await Mqtt.connect(device)
     second = await Mqtt.connect(device)
     await first.closed.wait()
-    second.writer.transport.abort()
+    abort(second.writer)
     connected = lambda: registry.get(device.id).json["connectionState"] == "Connected"  # noqa: E731
     await asyncio.to_thread(until, lambda: not connected(), "the hub sees the end of the socket")
     raw = await RawDevice.connect(device)

@@ -14,6 +14,7 @@ from mqtt import Mqtt
 from routing import put, route
 from test_connections import PREFACE, SETTINGS, frame
 from waiting import until
+from streams import abort
 
 HUB = GatewayHub
 
@@ -193,7 +194,7 @@ async def test_half_a_batch_has_no_effect(hub, device):
     writer.write(on_stream(0, 0, data(telemetry(b"half"), telemetry(b"x" * 1000))[:-500]))
     # The connection and the message.
     await asyncio.to_thread(eventhub.wait_for, hub, device.id, 2)
-    writer.transport.abort()
+    abort(writer)
     await asyncio.to_thread(until, lambda: not is_connected(hub, device), "the device is disconnected")
     # The events that the hub creates have a type.
     events = await asyncio.to_thread(eventhub.wait_for, hub, device.id, 3)

@@ -15,6 +15,7 @@ from raw_http import Http
 from raw_websocket import PONG, WebSocket
 from three_nodes import NODES, leader
 from waiting import until
+from streams import abort
 
 # The default is 10.
 ISOLATION_SECONDS = 3
@@ -64,7 +65,7 @@ async def prepare_mqtt_login(device):
 
     async def give_up():
         client.send_connect(device.id, device.user, device.token())
-        client.writer.transport.abort()
+        abort(client.writer)
 
     return give_up
 
@@ -77,7 +78,7 @@ async def prepare_websocket_login(device):
         Mqtt(stream, stream).send_connect(device.id, device.user, device.token())
         for _ in range(2000):
             stream.writer.write(stream.frame(PONG, b""))
-        stream.writer.transport.abort()
+        abort(stream.writer)
 
     return give_up
 

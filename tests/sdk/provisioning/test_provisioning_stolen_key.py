@@ -7,6 +7,7 @@ import pytest
 import sas
 from enrollments import Enrollment
 from mqtt import Mqtt
+from streams import abort
 
 pytestmark = pytest.mark.one_node("each node has limits of its own")
 
@@ -41,7 +42,7 @@ async def test_canceled_requests_create_no_device_without_a_registration(new_hub
         client = await device.connect()
         client.publish("$dps/registrations/PUT/iotdps-register/?$rid=1", "{}", qos=0)
         await asyncio.sleep(number / 10_000)
-        client.writer.transport.abort()
+        abort(client.writer)
     for device in devices:
         if hub.registry.get(device.id).status == 200:
             assert hub.registry.request("GET", f"/registrations/{device.id}").status == 200

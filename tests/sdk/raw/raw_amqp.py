@@ -10,6 +10,7 @@ from raw_codec import Described, Symbol, UByte, UInt, UShort, decode, frame, per
 from raw_link import Link
 from raw_websocket import WebSocket, tls
 from waiting import LIMIT
+from streams import abort
 
 AMQP, SASL = b"AMQP\0\1\0\0", b"AMQP\3\1\0\0"
 OPEN, BEGIN, ATTACH, FLOW, TRANSFER, DISPOSITION, DETACH, END, CLOSE = range(0x10, 0x19)
@@ -179,8 +180,7 @@ class Amqp:
 
     def abort(self):
         """Aborts the transport without `close`."""
-        transport = getattr(self.writer, "writer", self.writer).transport
-        transport.abort()
+        abort(getattr(self.writer, "writer", self.writer))
 
 
 class Session:

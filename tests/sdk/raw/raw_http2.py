@@ -5,6 +5,7 @@ import ssl
 import struct
 
 from waiting import LIMIT
+from streams import abort
 
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, WINDOW_UPDATE, CONTINUATION = 0, 1, 3, 4, 6, 8, 9
 END_STREAM = ACK = 1
@@ -93,4 +94,4 @@ class Http2:
 
     def abort(self):
         """Closes the connection at once."""
-        self.writer.transport.abort()
+        abort(self.writer)
