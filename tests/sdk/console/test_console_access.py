@@ -230,6 +230,7 @@ def test_no_response_has_keys_that_the_browser_has_not_asked_for(hub, new_person
         ("PUT", "/policies/secret?keys=true", {"rights": "RegistryRead"}),
         ("POST", "/policies/secret/regenerate?keys=true", {"key": "secondary"}),
         ("GET", "/policies?keys=true", None),
+        ("POST", "/subscriptions/x/resourceGroups/x/providers/Microsoft.Devices/IotHubs/x/listkeys?keys=true", None),
     ]
     key = re.compile(r'"[A-Za-z0-9+/]{43,}={0,2}"')
     for method, path, body in for_owners + for_nobody:
