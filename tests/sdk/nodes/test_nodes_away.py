@@ -2,6 +2,7 @@
 
 import asyncio
 import http.client
+import socket
 
 import pytest
 
@@ -59,6 +60,12 @@ async def test_drained_node_leads_nothing_and_keeps_its_clients(hub, devices, ro
         hub.at(others[1]).until_succeeds("node", "undrain", number)
 
 
+def cork(writer):
+    """Sends all further data in one segment, when the connection ends. Many small segments can fill the receive buffer of a paused
+    node. The end of the connection then arrives only after the node has read the login, and the node cannot know of it in time."""
+    writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+
+
 async def prepare_mqtt_login(device):
     """Connects, and returns a function that sends a login and gives it up."""
     client = await Mqtt.open(device.hub)
@@ -75,6 +82,7 @@ async def prepare_websocket_login(device):
     stream = await WebSocket.open(device.hub, "mqtt")
 
     async def give_up():
+        cork(stream.writer)
         Mqtt(stream, stream).send_connect(device.id, device.user, device.token())
         for _ in range(2000):
             stream.writer.write(stream.frame(PONG, b""))
@@ -88,6 +96,7 @@ async def prepare_amqp_login(device):
     client = await RawDevice.connect(device)
 
     async def give_up():
+        cork(client.connection.writer)
         attach = asyncio.create_task(client.telemetry())
         await asyncio.sleep(0)
         for _ in range(2000):
