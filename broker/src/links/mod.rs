@@ -29,14 +29,18 @@ pub(crate) use ironhub_peer::Stream;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
+use crate::clock;
+
 pub(crate) use all_nodes::{NodeReplies, ask_all, merge_missing};
 pub(crate) use frames::{Attach, Lane, Terms, ToCaller, ToLeader};
 pub(crate) use leaders::{Leaders, Target};
 pub(crate) use link::{Attempt, Link, RemoteSession};
 pub(crate) use stream::{Outbox, exchange};
 
-/// Interval between checks for new nodes, and between attempts to open a link.
+/// Interval between attempts to open a link, and between checks for new nodes while this node is alone.
 const CONNECT_EVERY: Duration = Duration::from_millis(200);
+/// Interval between checks whether the other nodes still answer.
+const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 /// Bytes that may wait for a link on a node with little memory.
 const WAITING_BYTES_MIN: usize = 64 << 20;
@@ -82,8 +86,8 @@ pub(crate) trait SessionPort: Send + Sync + 'static {
 pub(crate) struct Links {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) leaders: Leaders,
-    /// The open links of lane 0.
-    nodes: Mutex<BTreeMap<NodeId, Arc<Link>>>,
+    /// The links that this node has opened, by node and lane.
+    opened: Mutex<BTreeMap<(NodeId, u16), Arc<Link>>>,
     /// The newest link that each other node has opened, by node and lane.
     served: Mutex<BTreeMap<(NodeId, u16), Arc<Outbox>>>,
     is_closed: AtomicBool,
@@ -103,7 +107,7 @@ impl Links {
         Arc::new(Self {
             network,
             leaders,
-            nodes: Mutex::default(),
+            opened: Mutex::default(),
             served: Mutex::default(),
             is_closed: false.into(),
             waiting_bytes_max: stream::BYTES_MAX.into(),
@@ -128,11 +132,11 @@ impl Links {
 
     /// The link for requests to a node, if it is open.
     pub(crate) fn to(&self, node: NodeId) -> Option<Arc<Link>> {
-        self.nodes.lock().get(&node).cloned()
+        self.opened.lock().get(&(node, 0)).cloned()
     }
 
     /// Whether a link with this node, in either direction, may stay open.
-    pub(crate) fn is_usable(&self, node: NodeId) -> bool {
+    fn is_usable(&self, node: NodeId) -> bool {
         !self.is_closed.load(Ordering::Relaxed) && self.network.is_connected(node)
     }
 
@@ -142,15 +146,34 @@ impl Links {
         if let Some(former) = self.served.lock().insert((node, lane.number), outbox.clone()) {
             former.close();
         }
+        if !self.is_usable(node) {
+            outbox.close();
+        }
         outbox
     }
 
     /// Ends all links.
     pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Relaxed);
+        self.close_unusable();
     }
 
-    /// Keeps links to all other nodes open, until dropped. `threads` has one thread for each lane.
+    /// One task checks all links, so that the threads of idle links need no timers.
+    fn close_unusable(&self) {
+        for ((node, _), link) in self.opened.lock().iter() {
+            if !self.is_usable(*node) {
+                link.outbox().close();
+            }
+        }
+        for ((node, _), outbox) in self.served.lock().iter() {
+            if !self.is_usable(*node) {
+                outbox.close();
+            }
+        }
+    }
+
+    /// Keeps links to all other nodes open, and ends those of nodes that do not answer, until dropped. `threads` has one
+    /// thread for each lane.
     pub(crate) async fn connect(self: Arc<Self>, threads: Vec<ArbiterHandle>) {
         let mut known = BTreeSet::new();
         loop {
@@ -160,7 +183,8 @@ impl Links {
                     thread.spawn(self.clone().keep_open(*node, lane));
                 }
             }
-            sleep(CONNECT_EVERY).await;
+            self.close_unusable();
+            clock::sleep_aligned(if known.is_empty() { CONNECT_EVERY } else { CHECK_EVERY }).await;
         }
     }
 
@@ -179,19 +203,15 @@ impl Links {
 
     async fn run(&self, node: NodeId, lane: Lane, stream: Box<dyn Stream>) -> io::Error {
         let link = Arc::new(Link::new(self.create_outbox()));
-        if lane.number == 0 {
-            self.nodes.lock().insert(node, link.clone());
-        }
+        self.opened.lock().insert((node, lane.number), link.clone());
         let receive = |frame| match frame {
             ToCaller::Leads { partition, term } => {
                 self.leaders.announce(partition, term, Some(&link))
             }
             frame => link.receive(frame),
         };
-        let ended = exchange(stream, link.outbox(), || self.is_usable(node), receive).await;
-        if lane.number == 0 {
-            self.nodes.lock().remove(&node);
-        }
+        let ended = exchange(stream, link.outbox(), receive).await;
+        self.opened.lock().remove(&(node, lane.number));
         self.leaders.withdraw(&link);
         link.abandon();
         ended

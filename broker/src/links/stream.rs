@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use ironhub_api::wire::{self, Member};
@@ -25,9 +24,6 @@ const YIELDING_FRAMES_MAX: usize = 512;
 /// Bytes that are read at once, and that an idle buffer keeps.
 const BUFFER_BYTES: usize = 128 << 10;
 
-/// Interval between checks whether the other node still answers.
-const CHECK_EVERY: Duration = Duration::from_millis(100);
-
 /// The frames that wait for a link. Everything that arrives during one write goes into the next one.
 pub(crate) struct Outbox {
     /// `None` when the link has ended.
@@ -35,6 +31,8 @@ pub(crate) struct Outbox {
     /// The link breaks if more bytes wait. Budgets keep telemetry below it, so only a node that does not read reaches it.
     bytes_max: usize,
     wake: Notify,
+    /// Separate from `wake`, because the writer may be blocked by a node that does not read.
+    closed: Notify,
 }
 
 #[derive(Default)]
@@ -77,7 +75,8 @@ impl Default for Outbox {
 
 impl Outbox {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { buffer: Mutex::new(Some(Frames::default())), bytes_max, wake: Notify::new() }
+        let buffer = Mutex::new(Some(Frames::default()));
+        Self { buffer, bytes_max, wake: Notify::new(), closed: Notify::new() }
     }
 
     /// Queues a frame that any client can cause, such as a login. It lets the frames of sessions pass, and the caller must
@@ -106,6 +105,7 @@ impl Outbox {
         let length = append(frame, buffer);
         if start > self.bytes_max || length > BYTES_MAX {
             *guard = None;
+            self.closed.notify_one();
         }
         drop(guard);
         if start == 0 {
@@ -121,27 +121,22 @@ impl Outbox {
     /// Ends the link.
     pub(crate) fn close(&self) {
         *self.buffer.lock() = None;
+        self.closed.notify_one();
     }
 }
 
-/// Writes the frames of `outbox` and passes those of the other node to `receive`, until the connection breaks, the outbox is
-/// closed, or `is_usable` returns `false`. Returns the reason.
+/// Writes the frames of `outbox` and passes those of the other node to `receive`, until the connection breaks or the outbox
+/// is closed. Returns the reason.
 pub(crate) async fn exchange<F: Member>(
     stream: Box<dyn Stream>,
     outbox: &Outbox,
-    is_usable: impl Fn() -> bool,
     receive: impl FnMut(F),
 ) -> io::Error {
     let (reader, writer) = tokio::io::split(stream);
-    let check = async {
-        while is_usable() && !outbox.is_closed() {
-            crate::clock::sleep_aligned(CHECK_EVERY).await;
-        }
-    };
     let error = tokio::select! {
         Err(error) = read(reader, receive) => error,
         Err(error) = write(writer, outbox) => error,
-        () = check => io::Error::other("the node does not answer, or does not read"),
+        () = outbox.closed.notified() => io::Error::other("the node does not answer, or does not read"),
     };
     outbox.close();
     error
@@ -224,6 +219,17 @@ mod tests {
         let frame = Bytes::from(vec![1; 2000]);
         assert!(outbox.send(&frame) && !outbox.is_closed());
         outbox.send(&frame);
-        assert!(outbox.is_closed());
+        assert!(outbox.is_closed() && outbox.closed.notified().now_or_never().is_some());
+    }
+
+    #[test]
+    fn a_closed_outbox_ends_a_link_whose_writer_is_blocked() {
+        let (ours, _theirs) = tokio::io::duplex(1);
+        let outbox = Outbox::default();
+        assert!(outbox.send(&Bytes::from_static(b"frame")));
+        let mut link = Box::pin(exchange(Box::new(ours), &outbox, |_: ToLeader| {}));
+        assert!(link.as_mut().now_or_never().is_none());
+        outbox.close();
+        assert!(link.now_or_never().is_some());
     }
 }

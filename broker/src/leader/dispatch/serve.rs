@@ -64,7 +64,7 @@ impl Leader {
         });
         let receive = |frame| server.receive(frame);
         let error = tokio::select! {
-            error = exchange(stream, &server.outbox, || links.is_usable(node), receive) => error,
+            error = exchange(stream, &server.outbox, receive) => error,
             never = server.announce(lane) => match never {},
         };
         tracing::debug!(node = node.0, lane = lane.number, %error, "a link of another node has ended");
