@@ -108,8 +108,7 @@ impl LinkEntry {
     pub(crate) fn serve(&self, incoming: IncomingStream) {
         let Some(server) = self.0.load_full() else { return };
         let lane = Lane::from_label(incoming.label);
-        let workers = server.threads.len() - 1;
-        let thread = usize::from(lane.number).checked_sub(1).map_or(0, |index| 1 + index % workers);
+        let thread = lane.thread(incoming.from, server.threads.len() - 1);
         server.threads[thread].clone().spawn_fn(move || {
             let node = incoming.from;
             match incoming.adopt() {

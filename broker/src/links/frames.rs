@@ -7,7 +7,7 @@ use ironhub_api::session::{
 };
 use ironhub_api::{choice, message};
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{IdentityId, PartitionId};
+use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
 
 /// One of the links to a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +18,21 @@ pub(crate) struct Lane {
 }
 
 impl Lane {
+    /// The lanes that a node with this number of worker threads opens to each of its `peers`. With up to two peers, each
+    /// worker has a lane, so a request arrives on the thread of its actor. Further peers share the same number of links,
+    /// but each one gets a lane for the device partitions.
+    pub(super) fn list(workers: usize, peers: usize) -> impl Iterator<Item = Self> {
+        let count = 1 + (2 * workers / peers.max(1)).clamp(1, workers) as u16;
+        (0..count).map(move |number| Self { number, count })
+    }
+
+    /// The thread of this node for a link with `peer`, in either direction: 0 is the hub's thread, and the workers follow.
+    /// If there are fewer lanes than workers, those of different peers use different workers.
+    pub(crate) fn thread(self, peer: NodeId, workers: usize) -> usize {
+        let first = peer.0 as usize % workers * usize::from(self.count - 1);
+        usize::from(self.number).checked_sub(1).map_or(0, |index| 1 + (first + index) % workers)
+    }
+
     pub(crate) fn to_label(self) -> u32 {
         u32::from(self.count) << 16 | u32::from(self.number)
     }
@@ -109,6 +124,33 @@ choice!(ToCaller {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn links_per_peer_decrease_with_more_peers_and_use_all_workers() {
+        for (workers, peers, links) in
+            [(1, 1, 2), (2, 2, 3), (8, 1, 9), (8, 2, 9), (8, 4, 5), (8, 16, 2), (2, 100, 2)]
+        {
+            assert_eq!(Lane::list(workers, peers).count(), links, "{workers} {peers}");
+            let mut loads = vec![0; 1 + workers];
+            for peer in (1..=peers as u64).map(NodeId) {
+                for lane in Lane::list(workers, peers) {
+                    loads[lane.thread(peer, workers)] += 1;
+                }
+            }
+            assert_eq!(loads[0], peers);
+            assert!(loads[1..].iter().all(|load| *load == loads[1]), "{loads:?}");
+        }
+    }
+
+    #[test]
+    fn requests_of_two_peers_arrive_on_the_thread_of_their_actor() {
+        for partition in PartitionId::devices(32) {
+            let lane = Lane::list(3, 2).find(|lane| lane.carries(partition)).unwrap();
+            for peer in [1, 2, 7].map(NodeId) {
+                assert_eq!(lane.thread(peer, 3), 1 + partition.device_index() % 3);
+            }
+        }
+    }
 
     #[test]
     fn each_partition_has_exactly_one_lane() {

@@ -1,8 +1,8 @@
 //! Links: the connections over which a node sends requests and sessions to the leaders on other nodes.
 //!
 //! A node opens several links to each other node, one for each *lane*. Lane 0 is for the system partition and for requests
-//! to a node, and runs on the hub's own thread. The device partitions share one lane for each worker thread, so a request
-//! usually arrives on the thread of its actor. On each link, the other node announces the partitions that it leads.
+//! to a node, and runs on the hub's own thread. The device partitions share the other lanes, whose number decreases as the
+//! hub gets more nodes. On each link, the other node announces the partitions that it leads.
 //! [`Leaders`] collects these announcements, so finding a leader needs neither a question nor a local replica.
 //!
 //! Nothing is repeated here. When a link breaks, `leader/dispatch/calls.rs` and `router/route.rs` decide what to send again.
@@ -172,14 +172,17 @@ impl Links {
         }
     }
 
-    /// Keeps links to all other nodes open, and ends those of nodes that do not answer, until dropped. `threads` has one
-    /// thread for each lane.
+    /// Keeps links to all other nodes open, and ends those of nodes that do not answer, until dropped. `threads` has the
+    /// hub's thread, and then the workers.
     pub(crate) async fn connect(self: Arc<Self>, threads: Vec<ArbiterHandle>) {
+        let workers = threads.len() - 1;
         let mut known = BTreeSet::new();
         loop {
-            for node in self.network.others().iter().filter(|node| known.insert(**node)) {
-                for (number, thread) in (0..).zip(&threads) {
-                    let lane = Lane { number, count: threads.len() as u16 };
+            let others = self.network.others();
+            // Known nodes keep their lanes, because the end of a link loses the replies to changes.
+            for node in others.iter().filter(|node| known.insert(**node)) {
+                for lane in Lane::list(workers, others.len()) {
+                    let thread = &threads[lane.thread(*node, workers)];
                     thread.spawn(self.clone().keep_open(*node, lane));
                 }
             }
