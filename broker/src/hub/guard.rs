@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use ironhub_cluster::partition::Node;
 
+use crate::clock;
 use crate::config::Config;
 use crate::hub::disk_levels::{DiskLevels, Refusal};
 use crate::leader::context::NodeCondition;
@@ -92,7 +93,7 @@ pub async fn watch(
             );
         }
         sampled();
-        tokio::time::sleep(SAMPLE_EVERY).await;
+        clock::sleep_aligned(SAMPLE_EVERY).await;
     }
 }
 

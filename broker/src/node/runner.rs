@@ -17,7 +17,7 @@ const LEADERSHIP_LAG_MAX: Duration = Duration::from_secs(2);
 /// Interval between checks whether the hub can start, or another node leads.
 const CHECK: Duration = Duration::from_millis(20);
 /// Interval between checks whether a running hub must end.
-const RUNNING_CHECK: Duration = Duration::from_millis(200);
+const RUNNING_CHECK: Duration = Duration::from_millis(250);
 /// Maximum time in which a node that stops stores the running time.
 const SAVE_TIME: Duration = Duration::from_millis(500);
 /// Maximum time in which other nodes take over when this one stops.
@@ -140,9 +140,10 @@ async fn wait_for_isolation(cluster: &Cluster, environment: &Environment) {
             tracing::warn!("no contact with a majority of the nodes; closing all connections");
             return;
         }
-        // Also fails at once when the replica is gone.
-        if let Ok(Err(_)) = timeout(RUNNING_CHECK, leadership.changed()).await {
-            sleep(RUNNING_CHECK).await;
+        tokio::select! {
+            // Fails at once when the replica is gone.
+            Ok(()) = leadership.changed() => {}
+            () = clock::sleep_aligned(RUNNING_CHECK) => {}
         }
     }
 }

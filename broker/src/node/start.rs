@@ -25,6 +25,7 @@ use super::process::storage;
 use super::replicas::{comparison, leader_log};
 use super::runner::Runner;
 use super::tasks;
+use crate::clock;
 use crate::config::{ClusterConfig, Config, ListenAddr};
 use crate::frontends::Listeners;
 use crate::hub::{Environment, guard};
@@ -99,7 +100,7 @@ pub(super) async fn start(
     actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
     actix_rt::spawn(super::members::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
-    actix_rt::spawn(cluster.files().clone().run());
+    actix_rt::spawn(cluster.files().clone().run(clock::sleep_aligned));
     actix_rt::spawn(leader_log::run(cluster.replicas().partitions()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;

@@ -83,7 +83,7 @@ pub(super) async fn detect_old_copy(
                 name.node.0
             );
         }
-        tokio::time::sleep(ROUND).await;
+        clock::sleep_aligned(ROUND).await;
     }
 }
 
@@ -170,6 +170,7 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
         if let Some(current) = current {
             cluster.set_status(current);
         }
+        // Not aligned: after a slow round, the next reports must still show the leaders that the balancer has moved.
         tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
     }
 }

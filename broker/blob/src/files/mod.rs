@@ -32,6 +32,7 @@ use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::Sleep;
 
 use crate::error::BlobError;
 use disk::Disk;
@@ -119,9 +120,10 @@ impl Files {
         }))
     }
 
-    /// Keeps the copies of this node complete and intact, until dropped.
-    pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.follow_records(), self.fetch_copies(), self.scrub());
+    /// Keeps the copies of this node complete and intact, until dropped. `wait` pauses between two rounds for at most the given
+    /// time, so that the rounds can share their wakeups with other tasks.
+    pub async fn run(self: Arc<Self>, wait: fn(Duration) -> Sleep) {
+        tokio::join!(self.follow_records(wait), self.fetch_copies(wait), self.scrub());
     }
 
     /// Waits until an fsync fails, and returns the error. The node must then stop.

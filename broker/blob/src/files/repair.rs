@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use ironhub_domain::blob::FileId;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::disk::{CHUNK_BYTES, count_chunks};
 use super::requests::{FileReply, FileRequest};
@@ -167,10 +167,10 @@ impl Files {
         FileReply::NoCopy
     }
 
-    pub(super) async fn fetch_copies(self: &Arc<Self>) {
+    pub(super) async fn fetch_copies(self: &Arc<Self>, wait: fn(Duration) -> Sleep) {
         loop {
             self.fetch_due().await;
-            sleep(ROUND).await;
+            wait(ROUND).await;
         }
     }
 

@@ -200,7 +200,7 @@ async fn damage_is_never_delivered_and_each_chunk_needs_only_one_intact_copy() {
     fs::write(&hub.nodes[0].paths()[0], &content).unwrap();
     for node in &hub.nodes {
         // Nobody reads the blob.
-        let _ = timeout(Duration::from_secs(10), node.files.clone().run()).await;
+        let _ = timeout(Duration::from_secs(10), node.files.clone().run(sleep)).await;
     }
     assert!(hub.nodes.iter().all(|node| fs::read(&node.paths()[0]).unwrap() == intact));
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::blob::{FileChange, FileId, FileRecord};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, Sleep};
 
 use super::repair::{Need, Progress};
 use super::requests::{FileReply, FileRequest};
@@ -16,7 +16,7 @@ use super::{Files, metrics};
 use crate::error::BlobError;
 
 /// Interval in which the node looks for work.
-pub(super) const ROUND: Duration = Duration::from_millis(200);
+pub(super) const ROUND: Duration = Duration::from_millis(250);
 /// Time for which a released file stays, for downloads that have just read its record, and for a backup that has just
 /// begun.
 const RELEASE_DELAY: Duration = Duration::from_secs(5);
@@ -156,12 +156,12 @@ impl Files {
         self.upkeep.lock().report.unwrap_or(first)
     }
 
-    pub(super) async fn follow_records(self: &Arc<Self>) {
+    pub(super) async fn follow_records(self: &Arc<Self>, wait: fn(Duration) -> Sleep) {
         loop {
             if let Err(error) = self.compare_once().await {
                 tracing::warn!(%error, "failed to delete a file, will try again");
             }
-            sleep(ROUND).await;
+            wait(ROUND).await;
         }
     }
 

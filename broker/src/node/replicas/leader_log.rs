@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ironhub_domain::ids::{NodeId, PartitionId};
 
+use crate::clock;
 use crate::partition::Partition;
 
 /// Changes within this time share a line.
@@ -32,7 +33,7 @@ pub(crate) async fn run(partitions: Vec<Partition>) {
             }
         }
         known = leaders;
-        tokio::time::sleep(INTERVAL).await;
+        clock::sleep_aligned(INTERVAL).await;
     }
 }
 
