@@ -51,7 +51,8 @@ pub(crate) fn running_ms() -> u64 {
     machine::running().as_millis() as u64
 }
 
-/// Sleeps until the running time is a multiple of `period`. Periodic tasks of a thread then share their wakeups.
+/// Sleeps until the running time is a multiple of `period`. Periodic tasks of a thread then share their wakeups, if their
+/// periods are multiples of 250 ms on the node's thread, and of 200 ms on the hub's thread.
 pub(crate) fn sleep_aligned(period: Duration) -> tokio::time::Sleep {
     let passed = machine::running().as_nanos() % period.as_nanos();
     tokio::time::sleep(period - Duration::from_nanos(passed as u64))

@@ -15,7 +15,7 @@ use crate::partition::records;
 use crate::router::HubState;
 
 /// Interval between updates of the hub's figures.
-const FIGURES_EVERY: Duration = Duration::from_millis(250);
+const FIGURES_EVERY: Duration = Duration::from_millis(200);
 /// Shortest interval between counts of the queued messages.
 const QUEUED_EVERY: Duration = Duration::from_secs(2);
 /// The pause after a count is at least this many times as long as the count, so that it uses little of one core.

@@ -10,7 +10,7 @@ use super::cluster::Cluster;
 use super::members::membership::Membership;
 use crate::frontends::http::HubKey;
 use crate::hub::NodeDuties;
-use crate::metrics;
+use crate::{clock, metrics};
 
 /// Interval between checks for changed files.
 const FILES_EVERY: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ impl NodeDuties for Duties {
                         "files for the other nodes cannot be stored, will try again"
                     );
                 }
-                tokio::time::sleep(FILES_EVERY).await;
+                clock::sleep_aligned(FILES_EVERY).await;
             }
         })
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ironhub_api::replies::status::{HealthReport, HealthStatus};
 use ironhub_api::requests::inspection::{DeliveryOutcome, Receipt};
@@ -12,10 +13,12 @@ use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::CHECK_INTERVAL;
 use super::receipts::{Receipts, Summary};
 use crate::clock;
 use crate::metrics::delivery as meters;
+
+/// Maximum time for which a request waits for the current backlog.
+const UPDATE_TIME_MAX: Duration = Duration::from_millis(250);
 
 /// Delivery counters of all endpoints since the start of this node. They are not stored. Cheap to clone.
 #[derive(Clone)]
@@ -173,7 +176,7 @@ impl Health {
         let mut updates = self.updates.subscribe();
         self.is_update_wanted.notify_one();
         // Nothing updates the backlogs while the hub starts or ends.
-        let _ = tokio::time::timeout(CHECK_INTERVAL, updates.changed()).await;
+        let _ = tokio::time::timeout(UPDATE_TIME_MAX, updates.changed()).await;
         self.get(endpoint)
     }
 

@@ -27,6 +27,7 @@ use ironhub_domain::routing::{Endpoint, EndpointKind};
 use tokio::task::JoinHandle;
 
 use crate::blob::Storage;
+use crate::clock;
 use crate::leader::HubState;
 use crate::leader::context::Routes;
 use crate::leader::event_source::Cursor;
@@ -39,7 +40,7 @@ pub(super) use render::system as system_properties;
 use storage::BlobTarget;
 
 /// Interval between checks for changed routes, and between updates of the backlog.
-const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Everything that the delivery tasks need.
 pub(crate) struct Deliveries {
@@ -100,7 +101,8 @@ impl Deliveries {
             tokio::select! {
                 biased;
                 () = self.state.health.wait_for_request() => {}
-                _ = tokio::time::timeout(CHECK_INTERVAL, leaders.changed()) => {}
+                Ok(()) = leaders.changed() => {}
+                () = clock::sleep_aligned(CHECK_INTERVAL) => {}
             }
         }
     }

@@ -140,7 +140,11 @@ impl Leader {
                     lease.limit();
                 }
             }
-            sleep(if lease.is_valid() { RENEW_EVERY } else { RETRY_AFTER }).await;
+            if lease.is_valid() {
+                clock::sleep_aligned(RENEW_EVERY).await;
+            } else {
+                sleep(RETRY_AFTER).await;
+            }
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use ironhub_domain::ids::PartitionId;
 
+use crate::clock;
 use crate::defects::Defect;
 use crate::leader::actor::Directory;
 use crate::leader::devices::sweep::{reset_stale_connections, sweep};
@@ -65,7 +66,7 @@ impl Leader {
 
 async fn passivate(directory: &Arc<Directory>, idle: Duration) {
     loop {
-        tokio::time::sleep(PASSIVATE_EVERY).await;
+        clock::sleep_aligned(PASSIVATE_EVERY).await;
         directory.passivate(idle);
     }
 }
