@@ -39,21 +39,34 @@ async fn count(state: Arc<HubState>, gate: Arc<Gate>, figures: Arc<Figures>) {
 
 /// Updates the number of queued cloud-to-device messages.
 async fn count_queued(state: Arc<HubState>) {
+    // The partitions of the last count, with their applied indexes.
+    let mut counted = None;
     loop {
         let start = Instant::now();
-        let contexts: Vec<_> =
+        let mut led: Vec<_> =
             state.directories().iter().map(|directory| directory.context().clone()).collect();
-        match tokio::task::spawn_blocking(move || sum_queued(&contexts)).await {
-            Ok(Ok(count)) => metrics::device::c2d_queued(count),
-            Ok(Err(error)) => tracing::warn!(%error, "failed to count the queued messages"),
-            // The hub ends.
-            Err(_) => return,
+        led.retain(|context| context.partition().has_lead());
+        let indexes: Vec<_> =
+            led.iter().map(|context| (context.id(), read_applied(context))).collect();
+        if counted.as_ref() != Some(&indexes) {
+            match tokio::task::spawn_blocking(move || sum_queued(&led)).await {
+                Ok(Ok(count)) => {
+                    metrics::device::c2d_queued(count);
+                    counted = Some(indexes);
+                }
+                Ok(Err(error)) => tracing::warn!(%error, "failed to count the queued messages"),
+                // The hub ends.
+                Err(_) => return,
+            }
         }
         tokio::time::sleep((start.elapsed() * QUEUED_PAUSE).max(QUEUED_EVERY)).await;
     }
 }
 
+fn read_applied(context: &PartitionContext) -> u64 {
+    *context.partition().applied_index().borrow()
+}
+
 fn sum_queued(contexts: &[Arc<PartitionContext>]) -> Result<u64, StorageError> {
-    let led = contexts.iter().filter(|context| context.partition().has_lead());
-    led.map(|context| records::count_c2d_queued(context.store(), context.id())).sum()
+    contexts.iter().map(|context| records::count_c2d_queued(context.store(), context.id())).sum()
 }

@@ -16,6 +16,9 @@ use crate::partition::{index, records};
 
 /// Interval between searches for queues with expired locks or messages.
 const SWEEP_EVERY: Duration = Duration::from_secs(1);
+/// Time for which a partition without changes is searched in advance, in milliseconds. A longer range would contain more
+/// deleted keys, which make the search slow.
+const LOOK_AHEAD_MS: u64 = 20_000;
 /// Interval between checks whether all nodes have attached their sessions.
 const RESUMES_CHECK: Duration = Duration::from_millis(100);
 
@@ -28,13 +31,37 @@ const UNDER_WAY_MAX: usize = 16;
 /// Processes the queues of a partition until dropped. Each queue is processed by the actor of its device, which also delivers
 /// the released messages.
 pub(in crate::leader) async fn sweep(directory: &Directory) {
+    let applied = directory.context().partition().applied_index();
+    let mut known_index = None;
+    // No queue is due before this time, unless the partition changes.
+    let mut idle_until = RunningMs(0);
     let mut last = None;
     loop {
         clock::sleep_aligned(SWEEP_EVERY).await;
+        // Read before the records, so that a later change is noticed in the next round.
+        let index = *applied.borrow();
+        let now = clock::hub_time().running;
+        if known_index.replace(index) != Some(index) {
+            idle_until = RunningMs(0);
+        } else if now >= idle_until {
+            idle_until = look_ahead(directory, now);
+        }
+        if now < idle_until {
+            last = None;
+            continue;
+        }
         if let Err(error) = sweep_partition(directory, &mut last).await {
             tracing::warn!(%error, "failed to process expired C2D messages");
         }
     }
+}
+
+/// Returns a time before which no queue of the partition is due. That is `now` if one is due soon, or after an error.
+fn look_ahead(directory: &Directory, now: RunningMs) -> RunningMs {
+    let until = RunningMs(now.0.saturating_add(LOOK_AHEAD_MS));
+    let context = directory.context();
+    let due = context.read(|store, id| records::c2d_due(store, id, until, &mut None, 1));
+    if due.is_ok_and(|due| due.is_empty()) { until } else { now }
 }
 
 /// Waits until all nodes have attached their sessions, or have been silent for `patience`. Then marks the identities as
