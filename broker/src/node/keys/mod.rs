@@ -95,8 +95,7 @@ impl Keyring {
     pub(super) async fn share(&self, system: &Partition) -> anyhow::Result<()> {
         let _sharing = self.sharing.lock().await;
         self.note_key_ages()?;
-        let files = SharedFiles::read(&self.data_dir)?;
-        files.publish(&SharedFiles::load(&*self.store)?, system).await
+        SharedFiles::publish(&self.data_dir, &*self.store, system).await
     }
 
     /// Uses changed secrets in the data directory.

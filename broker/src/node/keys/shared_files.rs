@@ -61,6 +61,19 @@ pub(crate) fn names() -> impl Iterator<Item = &'static str> {
     all_files().map(|(name, _)| name)
 }
 
+/// Reads the files that exist in the data directory, in the order of [`all_files`]. Keys may be damaged.
+fn read_files(dir: &Path) -> anyhow::Result<Vec<(String, Bytes)>> {
+    let mut files = Vec::new();
+    for (name, _) in all_files() {
+        match fs::read(dir.join(name)) {
+            Ok(content) => files.push((name.to_owned(), content.into())),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            Err(error) => return Err(error).with_context(|| format!("reading {name}")),
+        }
+    }
+    Ok(files)
+}
+
 /// The contents of the files, by name.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct SharedFiles(BTreeMap<String, Bytes>);
@@ -73,15 +86,7 @@ impl SharedFiles {
 
     /// Reads the files that exist in the data directory.
     pub(crate) fn read(dir: &Path) -> anyhow::Result<Self> {
-        let mut files = Vec::new();
-        for (name, _) in all_files() {
-            match fs::read(dir.join(name)) {
-                Ok(content) => files.push((name.to_owned(), content.into())),
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error).with_context(|| format!("reading {name}")),
-            }
-        }
-        Ok(Self::new(files.into_iter()))
+        Ok(Self::new(read_files(dir)?.into_iter()))
     }
 
     /// The files in the system partition, as this node has applied it.
@@ -135,18 +140,24 @@ impl SharedFiles {
         Ok(changed)
     }
 
-    /// Stores the files that differ from `stored`.
-    pub(crate) async fn publish(&self, stored: &Self, system: &Partition) -> anyhow::Result<()> {
-        for (name, _) in all_files() {
-            let Some(content) =
-                self.0.get(name).filter(|content| stored.0.get(name) != Some(*content))
-            else {
+    /// Stores the files of the data directory that differ from those in the system partition, except damaged keys.
+    pub(crate) async fn publish(
+        dir: &Path,
+        store: &dyn StateStore,
+        system: &Partition,
+    ) -> anyhow::Result<()> {
+        let files = read_files(dir)?;
+        let stored = records::documents(store, DocumentKind::SharedFile)?;
+        for (name, content) in files {
+            // Compared first, because this runs every second, and parsing a key is expensive.
+            let is_stored = stored.iter().any(|known| known.id == name && known.body == content);
+            if is_stored || is_damaged_key(&name, &content) {
                 continue;
-            };
+            }
             let document = Document {
-                id: name.to_owned(),
+                id: name.clone(),
                 etag: String::new(),
-                body: content.clone(),
+                body: content,
                 label: String::new(),
             };
             let mode = PutMode::CreateOrUpdate(IfMatch::Any);
