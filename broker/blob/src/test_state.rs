@@ -124,6 +124,10 @@ impl FileHost for TestHost {
         Ok(self.state.records.lock().files.get(&id).cloned())
     }
 
+    fn used_shards(&self) -> BTreeSet<u8> {
+        self.state.records.lock().files.keys().map(|id| id.shard()).collect()
+    }
+
     fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError> {
         Ok(self
             .state

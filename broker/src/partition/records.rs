@@ -21,7 +21,7 @@ use super::record_source::{RecordSource, decode};
 
 pub use blobs::{
     blob, blob_container, blob_containers, blob_with_content, deleted_blob_containers, file,
-    file_ids, lease_clock, staged_block, staged_blocks, visit_blobs, visit_stagings,
+    file_ids, has_files, lease_clock, staged_block, staged_blocks, visit_blobs, visit_stagings,
 };
 pub use c2d::{
     c2d_due, c2d_message, c2d_queue, count_c2d_queued, next_c2d_due, notices, session, uploads,

@@ -17,7 +17,7 @@ mod tests;
 mod upkeep;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -73,6 +73,9 @@ pub trait FileHost: Send + Sync + 'static {
 
     /// The record of a file.
     fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError>;
+
+    /// The [shards](FileId::shard) for which [`FileHost::file_ids`] returns files or an error.
+    fn used_shards(&self) -> BTreeSet<u8>;
 
     /// The files of a [shard](FileId::shard) that have a record.
     fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError>;

@@ -100,7 +100,9 @@ impl Files {
         let first: u8 = rand::random();
         loop {
             let started = Instant::now();
-            for shard in (0..=u8::MAX).map(|shard| shard.wrapping_add(first)) {
+            let used =
+                self.blocking(|files| Ok(files.host.used_shards())).await.unwrap_or_default();
+            for &shard in used.range(first..).chain(used.range(..first)) {
                 if let Err(error) = self.scrub_shard(shard).await {
                     tracing::debug!(%error, shard, "files not checked");
                 }

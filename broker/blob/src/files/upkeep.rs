@@ -227,9 +227,10 @@ impl Files {
         let mut result = self.disk.cancel_abandoned().map_err(BlobError::from);
         let mut misplaced = Vec::new();
         let mut count = 0;
+        let used = self.host.used_shards();
         for shard in 0..=u8::MAX {
-            result =
-                result.and(self.scan_shard(shard, &mut misplaced).map(|copies| count += copies));
+            let scanned = self.scan_shard(shard, used.contains(&shard), &mut misplaced);
+            result = result.and(scanned.map(|copies| count += copies));
             misplaced.truncate(WAITING_MAX);
         }
         if let Err(error) = result {
@@ -240,8 +241,14 @@ impl Files {
     }
 
     /// Returns the number of copies.
-    fn scan_shard(&self, shard: u8, misplaced: &mut Vec<FileId>) -> Result<usize, BlobError> {
-        let records: BTreeSet<FileId> = self.host.file_ids(shard)?.into_iter().collect();
+    fn scan_shard(
+        &self,
+        shard: u8,
+        has_records: bool,
+        misplaced: &mut Vec<FileId>,
+    ) -> Result<usize, BlobError> {
+        let records = if has_records { self.host.file_ids(shard)? } else { Vec::new() };
+        let records: BTreeSet<FileId> = records.into_iter().collect();
         // The copies in a folder that cannot be read count as missing.
         let listed = self.disk.list(shard);
         let copies: BTreeSet<FileId> = listed.iter().flatten().copied().collect();

@@ -1,5 +1,6 @@
 //! Connects the [`Files`] of this node to its partitions and to the other nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +85,14 @@ struct Host {
 }
 
 impl Host {
+    /// Most partitions have no container, and a lookup is cheaper than a scan.
+    fn list_blob_partitions(&self) -> Vec<PartitionId> {
+        let store = &**self.replicas.store();
+        PartitionId::devices(self.replicas.device_partitions())
+            .filter(|id| records::lease_clock(store, *id).is_ok_and(|clock| clock.is_some()))
+            .collect()
+    }
+
     /// Whether the replica on this node has all records of some moment.
     fn is_complete(&self, partition: PartitionId) -> bool {
         if !partition.exists(self.replicas.device_partitions()) {
@@ -129,18 +138,20 @@ impl FileHost for Host {
         records::file(&**self.replicas.store(), id.partition(), id).map_err(of_storage)
     }
 
+    fn used_shards(&self) -> BTreeSet<u8> {
+        let store = &**self.replicas.store();
+        let partitions = self.list_blob_partitions();
+        let used = (0..=u8::MAX).filter(|shard| {
+            partitions.iter().any(|id| records::has_files(store, *id, *shard).unwrap_or(true))
+        });
+        used.collect()
+    }
+
     fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError> {
         let mut ids = Vec::new();
-        for partition in PartitionId::devices(self.replicas.device_partitions()) {
-            // Most partitions have no container, and a lookup is cheaper than a scan.
-            let has_blobs = records::lease_clock(&**self.replicas.store(), partition)
-                .is_ok_and(|clock| clock.is_some());
-            if has_blobs {
-                ids.extend(
-                    records::file_ids(&**self.replicas.store(), partition, shard)
-                        .map_err(of_storage)?,
-                );
-            }
+        for partition in self.list_blob_partitions() {
+            let store = &**self.replicas.store();
+            ids.extend(records::file_ids(store, partition, shard).map_err(of_storage)?);
         }
         Ok(ids)
     }

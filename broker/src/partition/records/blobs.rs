@@ -157,3 +157,13 @@ pub fn file_ids(
 ) -> Result<Vec<FileId>, StorageError> {
     store.list(&keys::files(partition, shard), usize::MAX, |key, _| Ok(keys::file_id(key)))
 }
+
+/// Returns whether [`file_ids`] would return any file.
+pub fn has_files(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    shard: u8,
+) -> Result<bool, StorageError> {
+    let first = store.list(&keys::files(partition, shard), 1, |key, _| Ok(keys::file_id(key)))?;
+    Ok(!first.is_empty())
+}
