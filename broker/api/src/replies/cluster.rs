@@ -150,7 +150,9 @@ impl ClusterStatus {
     }
 
     pub fn leader_of(&self, partition: PartitionId) -> Option<NodeId> {
-        self.partitions.iter().find(|status| status.name == partition)?.leader
+        // A complete list has the partition at its index. Callers ask for all partitions in turn.
+        let expected = self.partitions.get(partition.index());
+        expected.into_iter().chain(&self.partitions).find(|status| status.name == partition)?.leader
     }
 
     /// Whether a node leads any partition.

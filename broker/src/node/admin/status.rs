@@ -71,12 +71,13 @@ fn state(
     partitions: &[(PartitionId, GroupStatus)],
 ) -> NodeState {
     let Some(report) = report else { return NodeState::Down };
+    let reported: BTreeSet<u64> = report.replicas.iter().map(|own| own.replica).collect();
     let has_all_places = partitions.iter().all(|(_, status)| {
         // The leader does not know the replicas of a partition if its own one has stopped.
         status.members.voters.is_empty()
-            || has_replica(id, report, &status.members.voters)
+            || has_replica(id, &reported, &status.members.voters)
             || membership.nodes.len() < NODES_MAX
-                && has_replica(id, report, &status.members.learners)
+                && has_replica(id, &reported, &status.members.learners)
     });
     if entry.draining || report.stopping {
         NodeState::Draining
@@ -88,11 +89,8 @@ fn state(
 }
 
 /// Whether the node reports one of these replicas.
-fn has_replica(node: NodeId, report: &Report, replicas: &[ReplicaId]) -> bool {
-    replicas.iter().any(|replica| {
-        replica.node() == node
-            && report.replicas.iter().any(|reported| reported.replica == replica.0)
-    })
+fn has_replica(node: NodeId, reported: &BTreeSet<u64>, replicas: &[ReplicaId]) -> bool {
+    replicas.iter().any(|replica| replica.node() == node && reported.contains(&replica.0))
 }
 
 fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<NodeId> {
@@ -122,9 +120,8 @@ pub(crate) fn find_lead<'r>(
     status: &GroupStatus,
 ) -> Option<(NodeId, &'r LeadReport)> {
     let leads =
-        reports.iter().flat_map(|(node, report)| report.leads.iter().map(|lead| (*node, lead)));
-    let leads = leads
-        .filter(|(_, lead)| lead.partition == partition && lead.term >= status.leadership.term);
+        reports.iter().filter_map(|(node, report)| Some((*node, report.find_lead(partition)?)));
+    let leads = leads.filter(|(_, lead)| lead.term >= status.leadership.term);
     leads.max_by_key(|(_, lead)| lead.term)
 }
 
@@ -138,7 +135,7 @@ fn describe_partition(
     let leader = lead.map(|(node, _)| node).or(status.leadership.leader);
     let lead = own.as_ref().or(lead.map(|(_, lead)| lead));
     let failed = reports.iter().filter(|(_, report)| {
-        report.replicas.iter().any(|replica| replica.partition == *partition && replica.failed)
+        report.find_replica(*partition).is_some_and(|replica| replica.failed)
     });
     PartitionStatus {
         name: *partition,

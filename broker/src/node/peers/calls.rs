@@ -46,6 +46,7 @@ messages! {
         4 stopping: bool,
         /// It has not opened its replicas yet, so `replicas` is not complete.
         5 starting: bool,
+        /// In ascending order of their partitions.
         6 replicas: Vec<ReplicaReport>,
         /// Its wall clock in milliseconds since 1970.
         7 clock: u64,
@@ -70,7 +71,7 @@ messages! {
         /// The nodes that it has reached for a while, and those that it has not.
         20 reachable: Vec<NodeId>,
         21 unreachable: Vec<NodeId>,
-        /// The partitions that it leads.
+        /// The partitions that it leads, in ascending order.
         22 leads: Vec<LeadReport>,
         /// Its clock of blob leases.
         23 lease_clock: Option<u64>,
@@ -199,6 +200,18 @@ messages! {
 }
 
 ironhub_api::names!(Pace { 1 Fast, 2 Slow });
+
+impl Report {
+    pub(crate) fn find_replica(&self, partition: PartitionId) -> Option<&ReplicaReport> {
+        let found = self.replicas.binary_search_by_key(&partition, |replica| replica.partition);
+        self.replicas.get(found.ok()?)
+    }
+
+    pub(crate) fn find_lead(&self, partition: PartitionId) -> Option<&LeadReport> {
+        let found = self.leads.binary_search_by_key(&partition, |lead| lead.partition);
+        self.leads.get(found.ok()?)
+    }
+}
 
 impl ChangeReplicas {
     pub(crate) fn create(&mut self, partition: PartitionId, replica: ReplicaId) {

@@ -17,8 +17,7 @@ use crate::partition::Partition;
 fn replicas(reports: &BTreeMap<NodeId, Report>, partition: PartitionId) -> Vec<NodeReplica> {
     let started = reports.iter().filter(|(_, report)| !report.starting);
     let replicas = started.map(|(node, report)| {
-        let own = report.replicas.iter().find(|replica| replica.partition == partition);
-        let replica = own.map(|own| ReplicaState {
+        let replica = report.find_replica(partition).map(|own| ReplicaState {
             id: ReplicaId(own.replica),
             is_empty: own.empty,
             is_damaged: own.damaged,
