@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use crate::{GroupId, NodeId};
 
-/// Most moves in one plan that only even out the load. Each one pauses the devices of its partition for a moment.
-const BALANCING_MOVES_MAX: usize = 4;
+/// Each move pauses the devices of its partition for a moment. To even out the load, a node therefore gains or loses at most its
+/// share of the leaders divided by this number in one plan.
+const BALANCING_STEPS: usize = 4;
+/// The lowest value of that limit, for hubs with few partitions.
+const BALANCING_MOVES_MIN: usize = 4;
 
 /// The condition that a node reports. Nodes that do not answer have no condition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,11 +86,7 @@ pub fn balance(nodes: &[NodeCondition], leads: &[Lead]) -> Vec<Move> {
         }
     }
     if plan.moves.is_empty() {
-        while plan.moves.len() < BALANCING_MOVES_MAX
-            && let Some((lead, to)) = plan.find_balancing_move(leads)
-        {
-            plan.add(lead, to, MoveReason::Balance);
-        }
+        plan.add_balancing_moves(leads);
     }
     plan.moves
 }
@@ -139,15 +138,34 @@ impl Plan<'_> {
         fit.map(|condition| condition.node).min_by_key(|node| (self.load(*node), *node))
     }
 
-    /// The move that reduces the largest difference. Group 0 stays, because its move restarts jobs.
-    fn find_balancing_move<'l>(&self, leads: &'l [Lead]) -> Option<(&'l Lead, NodeId)> {
+    /// Evens out the load until the best move would exceed the limit of one of its nodes. A worse move might have to be undone.
+    /// Group 0 stays, because its move restarts jobs.
+    fn add_balancing_moves(&mut self, leads: &[Lead]) {
+        let share = leads.len() / self.nodes.len().max(1);
+        let limit = (share / BALANCING_STEPS).max(BALANCING_MOVES_MIN);
         let movable = leads.iter().filter(|lead| {
             lead.group != GroupId(0)
                 && lead.pin != Some(lead.leader)
                 && self.condition(lead.leader).is_some()
-                && self.moves.iter().all(|planned| planned.group != lead.group)
         });
-        let moves = movable.filter_map(|lead| {
+        let mut movable: Vec<&Lead> = movable.collect();
+        while let Some((lead, to)) = self.find_balancing_move(&movable)
+            && self.count_moves(lead.leader) < limit
+            && self.count_moves(to) < limit
+        {
+            self.add(lead, to, MoveReason::Balance);
+            movable.retain(|other| other.group != lead.group);
+        }
+    }
+
+    /// The number of leaders that a node gains or loses.
+    fn count_moves(&self, node: NodeId) -> usize {
+        self.moves.iter().filter(|planned| planned.from == node || planned.to == node).count()
+    }
+
+    /// The move that reduces the largest difference.
+    fn find_balancing_move<'l>(&self, movable: &[&'l Lead]) -> Option<(&'l Lead, NodeId)> {
+        let moves = movable.iter().copied().filter_map(|lead| {
             let to = self.choose_successor(lead, |node| node.is_steady)?;
             let difference = self.load(lead.leader).saturating_sub(self.load(to));
             (difference > weight(lead)).then_some((difference, lead, to))

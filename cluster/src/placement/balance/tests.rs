@@ -76,7 +76,29 @@ fn every_distribution_becomes_even_with_and_without_group_0() {
 #[test]
 fn no_leader_moves_twice_or_without_need() {
     assert_eq!(settle(&nodes(), &mut leads(&[1; 33])), ([11, 11, 11], 22));
-    assert_eq!(balance(&nodes(), &leads(&[1; 33])).len(), BALANCING_MOVES_MAX);
+    assert_eq!(balance(&nodes(), &leads(&[1; 33])).len(), BALANCING_MOVES_MIN);
+}
+
+#[test]
+fn the_number_of_plans_does_not_grow_with_the_partitions() {
+    for (groups, limit) in [(33, 4), (257, 21), (1025, 85)] {
+        let mut leads = leads(&vec![1; groups]);
+        assert_eq!(balance(&nodes(), &leads).len(), limit);
+        for _ in 0..9 {
+            for Move { group, to, .. } in balance(&nodes(), &leads) {
+                leads[group.0 as usize].leader = to;
+                leads[group.0 as usize].successors = others(to.0);
+            }
+        }
+        assert_eq!(balance(&nodes(), &leads), [], "{groups}");
+    }
+}
+
+#[test]
+fn a_node_that_returns_gains_no_more_leaders_than_its_limit() {
+    let moves = balance(&nodes(), &leads(&[1, 2].repeat(120)));
+    assert_eq!(moves.len(), 20);
+    assert!(moves.iter().all(|planned| planned.to == NodeId(3)));
 }
 
 #[test]
