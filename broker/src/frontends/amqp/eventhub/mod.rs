@@ -9,6 +9,7 @@ mod receive;
 mod redirect;
 mod render;
 mod seat;
+mod wake_flag;
 
 pub(super) use management::{answer, find, management_paths, requested_log};
 pub(super) use receive::{Receiver, attach, paths};

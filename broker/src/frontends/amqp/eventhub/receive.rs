@@ -11,7 +11,7 @@
 //! the memory of at most one read. Transfers are pre-settled, because some clients never settle (service-protocols.md 4.4).
 
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -32,6 +32,7 @@ use tokio::task::spawn_blocking;
 use super::filter::start_position;
 use super::render::render;
 use super::seat::{Seat, read_claim};
+use super::wake_flag::WakeFlag;
 use super::{missing, no_partition};
 use crate::clock;
 use crate::frontends::amqp::{address, errors, metrics};
@@ -70,6 +71,8 @@ pub(crate) struct Receiver {
     /// See [`Receiver::buffered_bytes`].
     buffered_bytes: usize,
     state: State,
+    /// Set if the future of `state` or `eviction` must be polled.
+    woken: Arc<WakeFlag>,
     watch: watch::Receiver<EventLog>,
     /// The end of the log on this node before the last read.
     known_end: u64,
@@ -133,6 +136,8 @@ pub(crate) fn attach(
         offered_capabilities: granted.into_iter().collect(),
         ..AttachReply::default()
     };
+    let woken = Arc::new(WakeFlag::default());
+    woken.set();
     Ok(Receiver {
         attaching: Some(Box::new((attach.clone(), reply))),
         router: router.clone(),
@@ -144,6 +149,7 @@ pub(crate) fn attach(
         pending: Vec::new().into_iter(),
         buffered_bytes: 0,
         state: State::Starting(start.boxed_local()),
+        woken,
         watch,
         known_end: 0,
         is_ahead: false,
@@ -199,7 +205,15 @@ impl Receiver {
     }
 
     /// Returns true if there is something to send. `Err` detaches the receiver.
-    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
+    pub(crate) fn poll(&mut self, cx: &Context<'_>) -> Result<bool, Error> {
+        if !self.woken.take(cx) {
+            return Ok(false);
+        }
+        let waker = Waker::from(self.woken.clone());
+        self.poll_futures(&mut Context::from_waker(&waker))
+    }
+
+    fn poll_futures(&mut self, cx: &mut Context<'_>) -> Result<bool, Error> {
         if let Some(Poll::Ready(error)) =
             self.eviction.as_mut().map(|eviction| eviction.poll_unpin(cx))
         {
@@ -217,7 +231,7 @@ impl Receiver {
                 self.cursor.start(next, clock::now());
                 self.eviction = Some(eviction);
                 self.state = State::Ready;
-                self.poll(cx)?;
+                self.poll_futures(cx)?;
             }
             State::Reading(read) | State::Tail(read) => {
                 let Poll::Ready(events) = read.poll_unpin(cx) else { return Ok(false) };
@@ -305,8 +319,7 @@ impl Receiver {
             let partition = self.partition;
             let contact =
                 async move { router.wait_for_contact(partition).await.map(|()| Vec::new()) };
-            self.state = State::Tail(Box::pin(contact));
-            return;
+            return self.wait_in(State::Tail(Box::pin(contact)));
         }
         self.known_end = self.watch.borrow().next_sequence;
         let Self { partition, next, known_end, .. } = *self;
@@ -322,14 +335,14 @@ impl Receiver {
         let source = self.source.clone();
         let local = spawn_blocking(move || source.read(partition, next, READ_BYTES));
         let source = self.source.clone();
-        self.state = State::Reading(Box::pin(async move {
+        self.wait_in(State::Reading(Box::pin(async move {
             match local.await.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))) {
                 Err(error) => {
                     source.read_from_leader(partition, next, READ_BYTES).ok_or(error)?.await
                 }
                 events => events,
             }
-        }));
+        })));
     }
 
     fn wait_for_events(&mut self) {
@@ -348,7 +361,7 @@ impl Receiver {
                 }
             }
         };
-        self.state = State::Tail(Box::pin(async move {
+        self.wait_in(State::Tail(Box::pin(async move {
             tokio::select! {
                 biased;
                 log = watch.wait_for(|log| log.next_sequence > next.max(known_end)) => {
@@ -356,7 +369,13 @@ impl Receiver {
                 }
                 events = from_leader => Ok(events),
             }
-        }));
+        })));
+    }
+
+    /// Enters a state with a new future.
+    fn wait_in(&mut self, state: State) {
+        self.state = state;
+        self.woken.set();
     }
 
     fn take(&mut self, events: Vec<Event>) {
