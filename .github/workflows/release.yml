@@ -16,11 +16,12 @@ defaults:
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     # Programs that are built on Debian 12 run on it and on all later systems. The tests start containers themselves.
+    # `--init` reaps the processes that the acceptance tests kill.
     container:
       image: debian:12
-      options: --privileged
+      options: --privileged --init
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates gh git
       - uses: actions/checkout@v5
