@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use ironhub_cluster::log::{FileDisk, LogOptions, SegmentLog};
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
-use ironhub_cluster::storage::{RocksOptions, RocksStore};
+use ironhub_cluster::storage::{RocksOptions, RocksStore, SegmentOptions, SegmentStore};
 use ironhub_cluster::testing::event_log::EventLog;
 use ironhub_cluster::{GroupId, NodeId};
 
@@ -40,7 +40,10 @@ fn main() {
     std::fs::create_dir_all(&path).unwrap();
     let disk = FileDisk::open(path.join("log")).unwrap();
     let log = SegmentLog::open(Arc::new(disk), LogOptions::default()).unwrap();
-    let store = RocksStore::open(path.join("state"), RocksOptions::default()).unwrap();
+    let records = Arc::new(RocksStore::open(path.join("state"), RocksOptions::default()).unwrap());
+    let events = Arc::new(FileDisk::open(path.join("events")).unwrap());
+    let store = SegmentStore::open(records, events, SegmentOptions::default()).unwrap();
+    let store = store.start_thread().unwrap();
     let machines =
         (0..partitions).map(|group| (GroupId(group), EventLog::new(Default::default()))).collect();
     let config = NodeConfig::single(NodeId(1));

@@ -303,7 +303,7 @@ def lost_disk(cluster, machine, random):
 @fault("flipped-bit", "one bit changes in a file of a node that is down", 0, 4, outage=NODE)
 def flipped_bit(cluster, machine, random):
     machine.kill()
-    files = sorted(file for folder in ("log", "state") for file in (machine.data / folder).iterdir())
+    files = sorted(file for folder in ("log", "state", "events") for file in (machine.data / folder).iterdir())
     file = random.choice([file for file in files if file.is_file() and file.stat().st_size])
     data = bytearray(file.read_bytes())
     bit = random.randrange(8)

@@ -94,7 +94,7 @@ pub struct ServeArgs {
     pub workers: Option<usize>,
 
     /// Shortest time between two disk syncs of a busy node in milliseconds, 0 to 50; a longer one saves CPU time and delays
-    /// acknowledgements [default: 1]
+    /// acknowledgements. With 0, telemetry does not wait for batches either [default: 1]
     #[arg(long, env = "IRONHUB_SYNC_INTERVAL_MS", value_name = "N")]
     pub sync_interval_ms: Option<u64>,
 

@@ -18,6 +18,7 @@ pub(crate) mod shutdown;
 mod start;
 #[cfg(test)]
 pub(crate) mod test_hub;
+mod worker;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

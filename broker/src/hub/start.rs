@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use super::initial_state::{self, InitialState, bootstrap_hub};
 use super::leading::{self, Started};
 use super::services::Services;
+use super::worker::start_worker;
 use super::{Environment, LinkServer, StopMode, housekeeping, hub_env};
 use crate::blob::Storage;
 use crate::config::LiveSettings;
@@ -116,7 +117,8 @@ impl Parts {
             LiveSettings::new(initial.settings.clone()),
             condition.clone(),
         );
-        let workers: Vec<Arbiter> = (0..config.workers).map(|_| Arbiter::new()).collect();
+        let workers: Vec<Arbiter> =
+            (0..config.workers).map(|_| start_worker(&partitions[0])).collect();
         let state = HubState::new(
             facts.clone(),
             store.clone(),

@@ -6,7 +6,7 @@ use super::keys;
 use ironhub_cluster::storage::{
     Area, Change, DamagedGroups, StateStore, StateView, StorageError, Visit,
 };
-use ironhub_domain::ids::PartitionId;
+use ironhub_domain::ids::{GroupId, PartitionId};
 
 /// Refuses reads of some partitions, for example of a replica that has only a part of its records. The hub reads all records
 /// through such a store, so that no part of it can forget the check.
@@ -78,6 +78,10 @@ impl<F: Fn(PartitionId) -> bool + Send + Sync + 'static> StateStore for GuardedS
 
     fn view(&self) -> Result<Box<dyn StateView>, StorageError> {
         self.store.view()
+    }
+
+    fn view_of(&self, group: GroupId) -> Result<Box<dyn StateView>, StorageError> {
+        self.store.view_of(group)
     }
 
     fn bytes(&self) -> u64 {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_cluster::partition::{
-    GroupStatus, Leadership, MemberChange, PartitionHandle, ProposeError,
+    GroupStatus, Leadership, MemberChange, PartitionHandle, ProposeError, Urgency,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
@@ -124,6 +124,11 @@ impl Partition {
         }
     }
 
+    /// See [`PartitionHandle::is_batching`]. It is the same for all partitions.
+    pub fn is_batching(&self) -> bool {
+        self.handle.is_batching()
+    }
+
     /// Status and metrics of the replication engine.
     pub fn status(&self) -> GroupStatus {
         self.handle.status()
@@ -136,9 +141,20 @@ impl Partition {
         command: Bytes,
         done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
     ) {
+        self.propose_with(Urgency::Urgent, command, done);
+    }
+
+    /// Like [`propose`](Self::propose), for a command that may wait for others.
+    pub fn propose_with(
+        &self,
+        urgency: Urgency,
+        command: Bytes,
+        done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
+    ) {
         let partition = self.id();
         self.handle.propose_in(
             self.term,
+            urgency,
             command,
             Box::new(move |result| done(result.map_err(|error| hub_error(partition, error)))),
         );

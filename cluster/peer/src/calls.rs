@@ -10,9 +10,9 @@ use ironhub_proto as proto;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
-use crate::lane::{CallState, Calls, Lane};
+use crate::lane::Lane;
 use crate::limits::CALL_BYTES_MAX;
-use crate::link::{Client, cause};
+use crate::link::cause;
 use crate::metrics;
 use crate::port::Shared;
 
@@ -107,9 +107,9 @@ impl Peers {
         result
     }
 
-    /// Whether Raft messages can be sent to the node. False for this node.
+    /// Whether the node answers. False for this node.
     pub fn is_connected(&self, node: NodeId) -> bool {
-        self.0.peers.read().get(&node).is_some_and(|peer| peer.control.is_connected())
+        self.0.peers.read().get(&node).is_some_and(|peer| peer.check().is_ok())
     }
 
     /// The nodes that are not connected because the network loses large packets.
@@ -129,11 +129,7 @@ impl Peers {
 
     /// Version of the program of a connected node.
     pub fn version(&self, node: NodeId) -> Option<String> {
-        let peers = self.0.peers.read();
-        match &*peers.get(&node)?.calls.state.borrow() {
-            CallState::Connected { program, .. } => Some(program.clone()),
-            CallState::Connecting | CallState::Disconnected(_) => None,
-        }
+        self.0.peers.read().get(&node)?.program()
     }
 
     async fn call_now(
@@ -149,33 +145,17 @@ impl Peers {
         if node == self.0.name.node {
             return self.0.handler.call(node, method, body).await.map_err(CallError::Failed);
         }
-        let calls =
-            self.0.peers.read().get(&node).map(|peer| {
-                if lane == Lane::Bulk { peer.bulk.clone() } else { peer.calls.clone() }
-            });
-        let calls = calls.ok_or_else(|| CallError::not_connected(node, "it is not a member"))?;
-        let permits = Arc::clone(&calls.permits);
-        let _permit = permits
-            .acquire()
-            .await
-            .map_err(|_| CallError::not_connected(node, "this node stops"))?;
-        let mut client =
-            client(calls).await.map_err(|reason| CallError::not_connected(node, &reason))?;
+        let calls = self.0.peers.read().get(&node).map(|peer| peer.select_calls(lane));
+        let calls = calls.unwrap_or_else(|| Err("it is not a member".into()));
+        let calls = calls.map_err(|reason| CallError::not_connected(node, &reason))?;
+        let (mut client, _permit) =
+            calls.acquire().await.map_err(|reason| CallError::not_connected(node, &reason))?;
         let request = proto::CallRequest { method: method.to_owned(), body };
         let reply = client.call(request).await.map_err(to_call_error)?.into_inner();
         match reply.error {
             Some(error) => Err(CallError::Failed(error)),
             None => Ok(reply.body),
         }
-    }
-}
-
-async fn client(mut calls: Calls) -> Result<Client, String> {
-    let state = calls.state.wait_for(|state| !matches!(state, CallState::Connecting)).await;
-    match state.as_deref() {
-        Ok(CallState::Connected { client, .. }) => Ok(client.clone()),
-        Ok(CallState::Disconnected(reason)) => Err(reason.clone()),
-        Ok(CallState::Connecting) | Err(_) => Err("it is no longer a member".to_owned()),
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use ironhub_cluster::NodeId;
-use ironhub_cluster::partition::HubId;
+use ironhub_cluster::partition::{Envelope, HubId};
 use parking_lot::Mutex;
 use rcgen::{
     CertificateParams, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose, SanType,
@@ -75,6 +75,12 @@ impl FromStr for NodeName {
 }
 
 impl NodeName {
+    /// Whether an envelope names this node as its sender.
+    pub(crate) fn has_sent(&self, envelope: &Envelope) -> bool {
+        let sender = envelope.sender;
+        (sender.hub, sender.node, sender.incarnation) == (self.hub, self.node, self.incarnation)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let (hub, rest) = text.strip_prefix("ironhub://")?.split_once("/node/")?;
         let (node, incarnation) = rest.split_once("/incarnation/")?;

@@ -7,7 +7,9 @@
 //! ```text
 //! TLS, protocol "ironhub-node"   a member. Both ends show certificates          -> tls.rs, service.rs
 //!                                of the nodes' authority. gRPC over HTTP/2:
-//!                                Raft messages and calls
+//!                                calls and snapshots
+//! TLS, protocol "ironhub-votes"  a member, as above. The Raft engine exchanges   -> transport.rs
+//!   or "ironhub-append"          its messages, on its own thread
 //! TLS, protocol "ironhub-stream" a member, as above. The hub exchanges its own   -> stream.rs
 //!                                frames, on its own threads
 //! TLS, protocol "ironhub-join"   a node without a hub. Both ends prove that     -> join/
@@ -23,10 +25,12 @@
 //! 3. It starts the Raft engine with [`ClusterPort::transport`], and connects the two with [`ClusterPort::attach`].
 //! 4. [`Peers::call`] calls other members.
 //!
-//! A node keeps four connections to each other member ([`Lane`]), so that heartbeats never wait behind bulk data.
+//! Each kind of traffic has its own connection ([`Lane`]), so that heartbeats never wait behind bulk data. Only the one for
+//! calls is always open.
 
 mod accept;
 mod calls;
+mod connection;
 mod identity;
 mod join_list;
 mod lane;
@@ -35,7 +39,6 @@ mod link;
 mod log_limit;
 mod members;
 mod metrics;
-mod outbox;
 mod port;
 mod port_handler;
 mod secrets;
@@ -58,9 +61,9 @@ pub use stream::{IncomingStream, Stream};
 pub use transport::PeerTransport;
 
 /// Newest version of the protocol between nodes that this program speaks.
-pub const PROTOCOL: u32 = 1;
+pub const PROTOCOL: u32 = 2;
 /// Oldest version of the protocol between nodes that this program speaks.
-pub const PROTOCOL_MIN: u32 = 1;
+pub const PROTOCOL_MIN: u32 = 2;
 
 #[allow(missing_docs, clippy::all)]
 mod rpc {

@@ -29,13 +29,14 @@ pub(crate) const CONNECT_TIME: Duration = Duration::from_secs(3);
 pub(crate) const DIAL_TIME: Duration = Duration::from_secs(1);
 /// The system ends a connection whose data is not acknowledged for this long, so that dropped packets are noticed.
 pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
-/// Interval of HTTP/2 pings. They find peers whose system acknowledges data but whose process hangs.
-pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// Time without a frame after which a node sends an HTTP/2 ping. It finds peers whose system acknowledges data but whose
+/// process hangs. Longer than [`FULL_PACKET_INTERVAL`], so that the connection for calls needs no pings.
+pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// A peer that does not answer a ping for this long is disconnected. Longer than an election, because a busy machine
 /// must not lose its connections.
 pub(crate) const PING_TIME: Duration = Duration::from_secs(4);
 
-/// Interval in which the connection for heartbeats carries a full packet in each direction.
+/// Interval in which the connection for calls carries a full packet in each direction.
 pub(crate) const FULL_PACKET_INTERVAL: Duration = Duration::from_secs(1);
 /// Most bytes for this test: a jumbo frame.
 pub(crate) const FULL_PACKET_BYTES_MAX: usize = 9000;
@@ -53,14 +54,26 @@ pub(crate) const HEADERS_BYTES_MAX: u32 = 16 << 10;
 pub(crate) const ENVELOPE_BYTES_FULL: usize = 1 << 20;
 /// Largest envelope: a full one and one more message, with their protobuf headers.
 pub(crate) const ENVELOPE_BYTES_MAX: usize = ENVELOPE_BYTES_FULL + MESSAGE_BYTES_MAX + (1 << 20);
-/// Memory that a message in a queue needs beside its payload.
+/// Most bytes that a message needs in an envelope beside its payload.
 pub(crate) const MESSAGE_OVERHEAD: usize = 64;
 /// Bytes of votes, heartbeats and responses that are queued for one peer.
 pub(crate) const CONTROL_QUEUE_BYTES: usize = 4 << 20;
 /// Bytes of log entries that wait for one peer.
 pub(crate) const APPEND_QUEUE_BYTES: usize = 64 << 20;
-/// Bytes of snapshots that wait for one peer.
-pub(crate) const SNAPSHOT_QUEUE_BYTES: usize = 16 << 20;
+/// Messages of snapshots that are on their way to one peer. Each fetch has only one.
+pub(crate) const SNAPSHOT_MESSAGES_MAX: usize = 8;
+/// Time after which such a message is abandoned. Its fetch has repeated the request by then.
+pub(crate) const SNAPSHOT_MESSAGE_TIME: Duration = Duration::from_secs(30);
+/// Bytes of log entries that the system keeps for a connection without sending them. A response may wait behind them.
+pub(crate) const UNSENT_BYTES_MAX: usize = 128 << 10;
+/// Encrypted bytes of a Raft connection that wait for its socket.
+pub(crate) const TLS_BUFFER_BYTES: usize = 256 << 10;
+/// Size of a read from a Raft connection.
+pub(crate) const READ_BYTES: usize = 256 << 10;
+/// Bytes that the engine reads from one connection before it does its other work.
+pub(crate) const TURN_READ_BYTES_MAX: usize = 4 << 20;
+/// A connection that was opened on demand ends after one to two times this without traffic.
+pub(crate) const IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// Largest body of a call or of its result.
 pub const CALL_BYTES_MAX: usize = 4 << 20;

@@ -1,6 +1,7 @@
 //! Connects to another member.
 
 use std::io;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -9,11 +10,12 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use ironhub_proto as proto;
-use rustls::{AlertDescription, CertificateError};
+use rustls::{AlertDescription, CertificateError, ClientConfig};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client};
 use tonic::body::Body;
 use tower_service::Service;
 
@@ -41,6 +43,8 @@ pub(crate) struct Link {
     /// A greeting that fills a packet.
     full_hello: proto::NodeVersion,
     driver: JoinHandle<()>,
+    /// The driver has the receiver.
+    open: watch::Sender<()>,
     _closer: CloseOnDrop,
 }
 
@@ -51,20 +55,21 @@ impl Link {
         self.client.clone().hello(self.full_hello.clone()).await.map(drop)
     }
 
-    /// Sends full packets regularly. Returns when the connection has broken.
-    pub(crate) async fn keep_testing(&self) -> tonic::Status {
+    /// Sends full packets regularly. Returns the reason when the connection has broken, or the process of the peer hangs.
+    pub(crate) async fn keep_testing(&self) -> String {
         loop {
             sleep(FULL_PACKET_INTERVAL).await;
-            if let Err(status) = self.send_full_packet().await {
-                return status;
+            match timeout(PING_TIME, self.send_full_packet()).await {
+                Ok(Ok(())) => {}
+                Ok(Err(status)) => return cause(&status),
+                Err(_) => return format!("no answer within {} s", PING_TIME.as_secs()),
             }
         }
     }
 
     /// Waits until the connection has ended.
-    pub(crate) async fn wait_for_close(&mut self) {
-        // The driver does not panic, and nothing aborts it before this is dropped.
-        let _ = (&mut self.driver).await;
+    pub(crate) async fn wait_for_close(&self) {
+        self.open.closed().await;
     }
 }
 
@@ -181,7 +186,9 @@ async fn greet_now(
         .keep_alive_while_idle(true)
         .handshake(TokioIo::new(stream))
         .await?;
+    let (open, running) = watch::channel(());
     let driver = tokio::spawn(async move {
+        let _running = running;
         if let Err(error) = connection.await {
             tracing::debug!(%error, node = name.node.0, "a connection to a node broke");
         }
@@ -191,7 +198,7 @@ async fn greet_now(
         .max_encoding_message_size(ENVELOPE_BYTES_MAX);
     let full_hello = proto::NodeVersion { padding, ..own_version(shared) };
     let mut link =
-        Link { client, program: String::new(), name, full_hello, driver, _closer: closer };
+        Link { client, program: String::new(), name, full_hello, driver, open, _closer: closer };
     let answer =
         link.client.hello(own_version(shared)).await.map_err(explain_refusal)?.into_inner();
     if !is_compatible(&answer) {
@@ -200,6 +207,27 @@ async fn greet_now(
     }
     link.program = answer.program;
     Ok(link)
+}
+
+/// Opens a connection without gRPC to the `expected` member, with a TLS application protocol.
+pub(crate) async fn connect_plain(
+    shared: &Shared,
+    address: &str,
+    expected: NodeName,
+    protocol: &[u8],
+) -> io::Result<client::TlsStream<TcpStream>> {
+    let mut config = ClientConfig::clone(&shared.tls().client);
+    config.alpn_protocols = vec![protocol.to_vec()];
+    let connect = async {
+        let socket = dial(address).await?;
+        detect_failures_quickly(&socket)?;
+        TlsConnector::from(Arc::new(config)).connect(server_name(), socket).await
+    };
+    let stream = timeout(CONNECT_TIME, connect).await??;
+    if client_peer(stream.get_ref().1) != Some(expected) {
+        return Err(io::Error::other("another node has the address of this member"));
+    }
+    Ok(stream)
 }
 
 /// Connects to the first address of a name that accepts the connection.

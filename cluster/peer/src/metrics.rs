@@ -47,35 +47,46 @@ pub(crate) fn describe() {
 pub(crate) struct LaneMetrics {
     connections: Gauge,
     sent: Counter,
-    dropped: Counter,
+    received: Counter,
 }
 
 impl LaneMetrics {
     pub(crate) fn new(peer: NodeId, lane: Lane) -> Self {
+        count_dropped(peer, lane, 0);
         let peer = peer.0.to_string();
-        let lane = lane.name();
         Self {
-            connections: gauge!(CONNECTIONS, "peer" => peer.clone(), "lane" => lane),
+            connections: gauge!(CONNECTIONS, "peer" => peer.clone(), "lane" => lane.name()),
             sent: counter!(SENT_BYTES, "peer" => peer.clone()),
-            dropped: counter!(DROPPED, "peer" => peer, "lane" => lane),
+            received: counter!(RECEIVED_BYTES, "peer" => peer),
         }
     }
 
-    pub(crate) fn set_connected(&self, connected: bool) {
-        self.connections.set(f64::from(u8::from(connected)));
+    pub(crate) fn count_connection(&self) -> OpenConnection {
+        self.connections.increment(1);
+        OpenConnection(self.connections.clone())
     }
 
     pub(crate) fn count_sent(&self, bytes: usize) {
         self.sent.increment(bytes as u64);
     }
 
-    pub(crate) fn count_dropped(&self, messages: usize) {
-        self.dropped.increment(messages as u64);
+    pub(crate) fn count_received(&self, bytes: usize) {
+        self.received.increment(bytes as u64);
     }
 }
 
-pub(crate) fn received_bytes(peer: NodeId) -> Counter {
-    counter!(RECEIVED_BYTES, "peer" => peer.0.to_string())
+/// Counts as a connection until it is dropped.
+pub(crate) struct OpenConnection(Gauge);
+
+impl Drop for OpenConnection {
+    fn drop(&mut self) {
+        self.0.decrement(1);
+    }
+}
+
+pub(crate) fn count_dropped(peer: NodeId, lane: Lane, messages: usize) {
+    counter!(DROPPED, "peer" => peer.0.to_string(), "lane" => lane.name())
+        .increment(messages as u64);
 }
 
 pub(crate) fn count_call(outcome: &'static str) {

@@ -1,6 +1,6 @@
 //! The cluster port of a member.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -17,10 +17,11 @@ use tokio::task::JoinSet;
 
 use crate::accept::accept;
 use crate::calls::Peers;
+use crate::connection::RaftConnection;
 use crate::identity::{Identity, IdentityError, NodeName};
 use crate::join::{Grant, JoinEndpoint, JoinRequest, Refusal};
 use crate::join_list::{self, JoinList};
-use crate::lane::Peer;
+use crate::lane::{Lane, Peer};
 use crate::log_limit::LogLimit;
 use crate::members::Members;
 use crate::metrics;
@@ -46,10 +47,8 @@ pub trait Handler: Send + Sync + 'static {
 
 /// The Raft engine, as the cluster port sees it. None of the methods may block.
 pub trait Engine: Send + Sync + 'static {
-    /// Takes messages of an authenticated member.
+    /// Takes snapshot messages of an authenticated member. The [transport](PeerTransport) receives all others.
     fn receive(&self, envelope: Envelope);
-    /// Reports that messages to `node` were dropped.
-    fn on_unreachable(&self, node: NodeId);
     /// Reports that the connection to `node` broke.
     fn on_disconnected(&self, node: NodeId);
 }
@@ -59,12 +58,7 @@ where
     Self: Send + Sync,
 {
     fn receive(&self, envelope: Envelope) {
-        // The engine counts what it drops.
-        let _ = self.receive(envelope);
-    }
-
-    fn on_unreachable(&self, node: NodeId) {
-        self.on_unreachable(node);
+        self.receive(envelope);
     }
 
     fn on_disconnected(&self, node: NodeId) {
@@ -114,7 +108,10 @@ pub(crate) struct Shared {
     pub(crate) members: watch::Receiver<Arc<Members>>,
     pub(crate) peers: RwLock<HashMap<NodeId, Peer>>,
     pub(crate) handler: Arc<dyn Handler>,
+    port_thread: Handle,
     call_thread: Handle,
+    /// New Raft connections, until the engine takes them.
+    connections: Mutex<BTreeMap<(NodeId, Lane), RaftConnection>>,
     pub(crate) join_endpoint: JoinEndpoint,
     pub(crate) log: LogLimit,
     /// Weak, because the engine owns the transport, which owns this.
@@ -130,7 +127,7 @@ impl Shared {
         }
     }
 
-    /// Runs work on the second thread of the port, where it cannot delay Raft messages. The work ends if this future is dropped.
+    /// Runs work on the second thread of the port, where it cannot delay other connections. The work ends if this future is dropped.
     /// Returns `None` after a panic, or if the port stops.
     pub(crate) async fn run_aside<T: Send + 'static>(
         &self,
@@ -139,6 +136,34 @@ impl Shared {
         let mut task = JoinSet::new();
         task.spawn_on(work, &self.call_thread);
         task.join_next().await?.ok()
+    }
+
+    /// Asks for the Raft connections to a node that are missing.
+    pub(crate) fn request_connections(&self, node: NodeId) {
+        if let Some(peer) = self.peers.read().get(&node) {
+            peer.route.lacks_connections.notify_one();
+        }
+    }
+
+    /// Gives a connection to the engine, which takes it with its next turn.
+    pub(crate) fn add_connection(&self, connection: RaftConnection) {
+        let mut connections = self.connections.lock();
+        if connections.get(&connection.key()).is_none_or(|earlier| connection.replaces(earlier)) {
+            connections.insert(connection.key(), connection);
+        }
+    }
+
+    pub(crate) fn take_connections(&self) -> BTreeMap<(NodeId, Lane), RaftConnection> {
+        std::mem::take(&mut self.connections.lock())
+    }
+
+    /// Sends a message of a snapshot in the background. Returns `false` if it is dropped at once.
+    pub(crate) fn send_snapshot(&self, node: NodeId, envelope: Envelope) -> bool {
+        let peers = self.peers.read();
+        let delivery = peers.get(&node).and_then(|peer| peer.deliver(node, envelope));
+        let is_sent = delivery.map(|delivery| self.port_thread.spawn(delivery)).is_some();
+        metrics::count_dropped(node, Lane::Snapshot, usize::from(!is_sent));
+        is_sent
     }
 
     /// The current TLS settings.
@@ -217,6 +242,8 @@ impl ClusterPort {
             members: members.clone(),
             peers: RwLock::default(),
             handler,
+            port_thread: runtime.handle().clone(),
+            connections: Mutex::default(),
             call_thread: calls.handle().clone(),
             log: LogLimit::default(),
             engine: RwLock::new(None),
@@ -253,16 +280,15 @@ impl ClusterPort {
         Ok(Self { shared, address, runtimes: Mutex::new(vec![runtime, calls]) })
     }
 
-    /// Gives received messages to the engine from now on. Until then they are dropped, which Raft tolerates. The caller
-    /// keeps the engine.
+    /// Gives snapshot messages and lost connections to the engine from now on. The caller keeps the engine.
     pub fn attach<E: Engine>(&self, engine: &Arc<E>) {
         let engine: Weak<E> = Arc::downgrade(engine);
         *self.shared.engine.write() = Some(engine);
     }
 
-    /// The transport for the engine.
+    /// The transport for the engine. Call this only once.
     pub fn transport(&self) -> PeerTransport {
-        PeerTransport(Arc::clone(&self.shared))
+        PeerTransport::new(Arc::clone(&self.shared))
     }
 
     /// The other members.
@@ -292,7 +318,7 @@ impl ClusterPort {
     }
 }
 
-/// The threads are separate from those of the hub, so that a busy hub does not delay heartbeats. A runtime has only one,
+/// The threads are separate from those of the hub, so that a busy hub does not lose its connections. A runtime has only one,
 /// because several would wake each other for each message.
 fn start_thread(name: &str) -> io::Result<Runtime> {
     Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build()

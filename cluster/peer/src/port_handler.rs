@@ -16,13 +16,15 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use crate::accept::ConnectionHandler;
+use crate::connection::RaftConnection;
 use crate::identity::NodeName;
 use crate::join::Question;
+use crate::lane::{Lane, Peer};
 use crate::port::Shared;
 use crate::service;
 use crate::socket::{CloseOnDrop, detect_failures_quickly};
 use crate::stream::IncomingStream;
-use crate::tls::{JOIN_PROTOCOL, STREAM_PROTOCOL, offers, server_peer};
+use crate::tls::{JOIN_PROTOCOL, RAFT_PROTOCOLS, STREAM_PROTOCOL, issuer, offers, server_peer};
 
 /// First byte of a TLS connection: a handshake record (RFC 8446 section 5.1).
 pub(crate) const TLS_FIRST_BYTE: u8 = 0x16;
@@ -33,6 +35,7 @@ pub(crate) struct PortHandler(pub(crate) Arc<Shared>);
 /// A connection with a proven identity.
 pub(crate) enum AuthenticatedConnection {
     Member(Box<TlsStream<TcpStream>>, NodeName, CloseOnDrop),
+    Raft(Box<TlsStream<TcpStream>>, NodeName, Lane),
     Stream(Box<IncomingStream>),
     Joining(Box<Question>),
 }
@@ -80,6 +83,9 @@ impl ConnectionHandler for PortHandler {
             AuthenticatedConnection::Member(stream, name, closer) => {
                 service::serve(Arc::clone(&self.0), *stream, name, closer).await;
             }
+            AuthenticatedConnection::Raft(stream, name, lane) => {
+                self.accept_raft(*stream, name, lane).await;
+            }
             AuthenticatedConnection::Stream(stream) => self.0.handler.on_stream(*stream),
             AuthenticatedConnection::Joining(question) => {
                 let shared = Arc::clone(&self.0);
@@ -111,6 +117,10 @@ impl PortHandler {
                     let stream = IncomingStream::accept(name.node, stream).await.ok()?;
                     return Some(AuthenticatedConnection::Stream(Box::new(stream)));
                 }
+                let mut raft = RAFT_PROTOCOLS.into_iter();
+                if let Some((lane, _)) = raft.find(|(_, name)| tls.alpn_protocol() == Some(name)) {
+                    return Some(AuthenticatedConnection::Raft(Box::new(stream), name, lane));
+                }
                 let closer = CloseOnDrop::new(socket).ok()?;
                 Some(AuthenticatedConnection::Member(Box::new(stream), name, closer))
             }
@@ -118,6 +128,21 @@ impl PortHandler {
                 self.log_refusal(from, &error);
                 None
             }
+        }
+    }
+
+    /// Closes the connection unless this node is connected to the caller too, or connects within a moment.
+    async fn accept_raft(&self, stream: TlsStream<TcpStream>, name: NodeName, lane: Lane) {
+        let session = self.0.peers.read().get(&name.node).map(Peer::wait_for_session);
+        let Some(session) = session else { return };
+        let Some(session) = session.await.filter(|session| session.peer == name) else { return };
+        let (socket, tls) = stream.into_inner();
+        // The authority of the caller may have been retired during the wait.
+        if issuer(&tls).is_some_and(|issuer| self.0.secrets.borrow().trusts(&issuer))
+            && let Ok(connection) =
+                RaftConnection::new(&session, lane, name.node, socket, tls.into())
+        {
+            self.0.add_connection(connection);
         }
     }
 

@@ -8,21 +8,22 @@ use bytes::Bytes;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use ironhub_cluster::partition::Envelope;
+use ironhub_cluster::partition::{Envelope, MessageKind};
 use ironhub_proto as proto;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 use tokio_rustls::server::TlsStream;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 use tower_service::Service as _;
 
 use crate::identity::NodeName;
+use crate::lane::Lane;
 use crate::limits::{
     CALL_BYTES_MAX, CALLS_MAX, ENVELOPE_BYTES_MAX, HEADERS_BYTES_MAX, PING_TIME, REPLACEMENT_TIME,
     WINDOW_BYTES,
 };
 use crate::link::{is_compatible, own_version};
-use crate::metrics;
+use crate::metrics::LaneMetrics;
 use crate::port::Shared;
 use crate::rpc::node_service_server::{NodeService, NodeServiceServer};
 use crate::socket::CloseOnDrop;
@@ -131,23 +132,20 @@ impl NodeService for Member {
 
     async fn deliver(
         &self,
-        request: Request<Streaming<proto::Envelope>>,
-    ) -> Result<Response<proto::DeliverEnd>, Status> {
+        request: Request<proto::Envelope>,
+    ) -> Result<Response<proto::DeliverReply>, Status> {
         self.check_version()?;
-        let received = metrics::received_bytes(self.name.node);
-        let mut envelopes = request.into_inner();
-        while let Some(envelope) = envelopes.message().await? {
-            let envelope = Envelope::try_from(envelope)
-                .map_err(|()| Status::invalid_argument("the envelope is invalid"))?;
-            let sender = envelope.sender;
-            let NodeName { hub, node, incarnation } = self.name;
-            if (sender.hub, sender.node, sender.incarnation) != (hub, node, incarnation) {
-                return Err(Status::permission_denied("the envelope names another sender"));
-            }
-            received.increment(envelope.payload_bytes() as u64);
-            self.shared.with_engine(|engine| engine.receive(envelope));
+        let envelope = Envelope::try_from(request.into_inner())
+            .map_err(|()| Status::invalid_argument("the envelope is invalid"))?;
+        if !self.name.has_sent(&envelope) {
+            return Err(Status::permission_denied("the envelope names another sender"));
         }
-        Ok(Response::new(proto::DeliverEnd {}))
+        if envelope.messages.iter().any(|message| message.kind != MessageKind::Snapshot) {
+            return Err(Status::invalid_argument("only snapshots can be delivered with this call"));
+        }
+        LaneMetrics::new(self.name.node, Lane::Snapshot).count_received(envelope.payload_bytes());
+        self.shared.with_engine(|engine| engine.receive(envelope));
+        Ok(Response::new(proto::DeliverReply {}))
     }
 
     async fn call(

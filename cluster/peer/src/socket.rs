@@ -6,7 +6,7 @@ use std::os::fd::{AsFd, AsRawFd};
 
 use tokio::net::TcpStream;
 
-use crate::limits::{FULL_PACKET_BYTES_MAX, PING_TIME, UNACKNOWLEDGED_MAX};
+use crate::limits::{FULL_PACKET_BYTES_MAX, PING_TIME, UNACKNOWLEDGED_MAX, UNSENT_BYTES_MAX};
 
 /// Makes the system notice within about a second when packets to the peer are dropped.
 pub(crate) fn detect_failures_quickly(stream: &TcpStream) -> io::Result<()> {
@@ -22,6 +22,11 @@ pub(crate) fn detect_failures(stream: &TcpStream) -> io::Result<()> {
     keep_alive(stream, 1)?;
     let milliseconds = PING_TIME.as_millis() as libc::c_int;
     set(stream, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, milliseconds)
+}
+
+/// Makes writes fail as soon as data waits for the network, so that the writer can let urgent messages pass.
+pub(crate) fn limit_unsent(stream: &TcpStream) -> io::Result<()> {
+    set(stream, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT_BYTES_MAX as libc::c_int)
 }
 
 /// Sends probes on a connection without traffic after this many seconds, and ends it when four remain unanswered.

@@ -2,20 +2,17 @@
 //! with the threads of the hub.
 
 use std::io;
-use std::sync::Arc;
 
 use ironhub_cluster::NodeId;
-use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
-use tokio_rustls::{TlsConnector, server};
+use tokio_rustls::server;
 
 use crate::calls::Peers;
-use crate::limits::CONNECT_TIME;
-use crate::link::dial;
+use crate::identity::NodeName;
+use crate::link::connect_plain;
 use crate::socket::detect_failures;
-use crate::tls::{STREAM_PROTOCOL, client_peer, server_name};
+use crate::tls::STREAM_PROTOCOL;
 
 /// An encrypted connection with a member.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -63,18 +60,9 @@ impl Peers {
         let member = member.ok_or_else(|| io::Error::other("the node is not a member"))?;
         let told = self.0.peers.read().get(&node).map(|peer| peer.route.address.read().clone());
         let address = told.unwrap_or_else(|| member.address.clone());
-        let mut config = ClientConfig::clone(&self.0.tls().client);
-        config.alpn_protocols = vec![STREAM_PROTOCOL.to_vec()];
-        let connect = async {
-            let socket = dial(&address).await?;
-            detect_failures(&socket)?;
-            TlsConnector::from(Arc::new(config)).connect(server_name(), socket).await
-        };
-        let mut stream = timeout(CONNECT_TIME, connect).await??;
-        let other = client_peer(stream.get_ref().1).map(|name| (name.node, name.incarnation));
-        if other != Some((node, member.incarnation)) {
-            return Err(io::Error::other("another node has the address of this member"));
-        }
+        let name = NodeName { node, incarnation: member.incarnation, ..self.0.name };
+        let mut stream = connect_plain(&self.0, &address, name, STREAM_PROTOCOL).await?;
+        detect_failures(stream.get_ref().0)?;
         stream.write_u32(label).await?;
         stream.flush().await?;
         Ok(Box::new(stream))

@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use webpki::{EndEntityCert, KeyUsage};
 
 use crate::identity::{IdentityError, NodeCertificates, NodeName};
+use crate::lane::Lane;
 use crate::members::Members;
 use crate::secrets::{Authority, subject};
 
@@ -25,6 +26,9 @@ use crate::secrets::{Authority, subject};
 pub(crate) const NODE_PROTOCOL: &[u8] = b"ironhub-node";
 /// TLS application protocol of a plain byte stream between members.
 pub(crate) const STREAM_PROTOCOL: &[u8] = b"ironhub-stream";
+/// TLS application protocols of the connections for Raft messages.
+pub(crate) const RAFT_PROTOCOLS: [(Lane, &[u8]); 2] =
+    [(Lane::Control, b"ironhub-votes"), (Lane::Append, b"ironhub-append")];
 /// TLS application protocol of nodes without a hub.
 pub(crate) const JOIN_PROTOCOL: &[u8] = b"ironhub-join";
 /// The error for a certificate that names another hub.
@@ -56,6 +60,7 @@ impl NodeTls {
             .with_cert_resolver(Arc::clone(&certificates) as _);
         disable_resumption(&mut server);
         server.alpn_protocols = vec![NODE_PROTOCOL.to_vec(), STREAM_PROTOCOL.to_vec()];
+        server.alpn_protocols.extend(RAFT_PROTOCOLS.map(|(_, protocol)| protocol.to_vec()));
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(VERSIONS)
             .map_err(IdentityError::authority)?

@@ -1,4 +1,4 @@
-//! The file operations that the log needs, as traits, and their implementation on a real directory.
+//! The file operations that the log and the segments of events need, as traits, and their implementation on a real directory.
 //!
 //! A crash may lose the bytes written since the last [`DiskFile::sync_data`] and the names changed since the last
 //! [`Disk::sync_dir`]. `testing::disk` loses them on purpose.
@@ -26,6 +26,9 @@ pub trait DiskFile: Send + Sync + 'static {
 
     /// Makes every earlier write of this file durable (`fdatasync`). After an error, the content on disk is unknown.
     fn sync_data(&self) -> io::Result<()>;
+
+    /// Starts to write earlier writes to the disk, so that the syncs of several files overlap. It guarantees nothing.
+    fn start_sync(&self) {}
 
     /// Length in bytes, preallocated zeros included.
     fn len(&self) -> io::Result<u64>;
@@ -211,6 +214,12 @@ impl DiskFile for RealFile {
 
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
+    }
+
+    #[cfg(target_os = "linux")]
+    fn start_sync(&self) {
+        // SAFETY: the descriptor is open for the whole call; no memory is passed. Errors are left to `sync_data`.
+        unsafe { libc::sync_file_range(self.0.as_raw_fd(), 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
     }
 
     fn len(&self) -> io::Result<u64> {

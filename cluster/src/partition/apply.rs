@@ -226,7 +226,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.applied = batch.applied;
         self.machine.on_commit();
         self.views
-            .on_applied(self.applied.index, &*self.shared.state)
+            .on_applied(self.id, self.applied.index, &*self.shared.state)
             .map_err(ReplicaError::from)?;
         out.progress.push((self.id, self.applied.index));
         out.completions.extend(batch.answers);

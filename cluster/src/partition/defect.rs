@@ -49,6 +49,8 @@ pub enum Defect {
     TrustPartialState,
     /// A heartbeat commits entries of a follower that may differ from those of the leader.
     CommitUnmatched,
+    /// The same for a message that carries only the commit index.
+    AnnounceUnmatched,
     /// A former leader reports its last entries as dropped if their outcome is still unknown after a timeout.
     GuessDropped,
     /// The leader offers a snapshot once, and not again if the offer or its answer is lost.
@@ -57,11 +59,25 @@ pub enum Defect {
     ForgetMembers,
     /// A node continues with a disk that was rolled back to an older copy.
     TrustOldDisk,
+    /// The record store gets an applied index before the segment files with its events are synced.
+    RecordsBeforeSegments,
+    /// The directory of the segment files is not synced.
+    ForgetSegmentNames,
+    /// A segment file is deleted before the deletion of its rows is flushed.
+    DeleteBeforeFlush,
+    /// The checksums of rows in segment files are not compared.
+    IgnoreChecksum,
+    /// A segment ends at its first row that is damaged or missing.
+    SkipDamagedRows,
+    /// A checkpoint continues after a failed sync of a segment file.
+    IgnoreFailedSync,
+    /// A checkpoint continues after a failed write to a segment file.
+    IgnoreFullDisk,
 }
 
 impl Defect {
     /// All defects.
-    pub const ALL: [Defect; 26] = [
+    pub const ALL: [Defect; 34] = [
         Defect::AckBeforeSync,
         Defect::ApplyTwice,
         Defect::IgnoreTerm,
@@ -84,10 +100,18 @@ impl Defect {
         Defect::KeepOldRows,
         Defect::TrustPartialState,
         Defect::CommitUnmatched,
+        Defect::AnnounceUnmatched,
         Defect::GuessDropped,
         Defect::OfferOnce,
         Defect::ForgetMembers,
         Defect::TrustOldDisk,
+        Defect::RecordsBeforeSegments,
+        Defect::ForgetSegmentNames,
+        Defect::DeleteBeforeFlush,
+        Defect::IgnoreChecksum,
+        Defect::SkipDamagedRows,
+        Defect::IgnoreFailedSync,
+        Defect::IgnoreFullDisk,
     ];
 }
 

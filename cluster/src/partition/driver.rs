@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::engine::Engine;
 use super::error::{NodeError, ProposeError};
-use super::handle::{Inbox, Views, uptime};
+use super::handle::{Inbox, Urgency, Views, WAKES_NEVER, uptime};
 use super::limits::{POLL_INPUTS_MAX, TICK};
 use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
@@ -60,17 +60,13 @@ pub(super) struct Proposal<O> {
 
 /// All other inputs of the engine thread.
 pub(super) enum Event<M> {
-    /// A proposal has arrived while the thread waited for one.
-    Wake,
     Barrier(GroupId, DoneReply),
     Membership(GroupId, Vec<MemberChange>, DoneReply),
     Transfer(GroupId, NodeId),
     View(GroupId, u64, ViewReply),
     Create(GroupId, ReplicaId, Box<M>),
     Destroy(GroupId, ReplicaId),
-    /// An envelope, and the bytes that it counts in [`Inbox::peer_bytes`].
-    Messages(Envelope, usize),
-    Unreachable(NodeId),
+    Messages(Envelope),
     Disconnected(NodeId),
     Written(WriteToken, Result<(), NodeError>),
     Flushed(Result<(), StorageError>),
@@ -93,6 +89,8 @@ pub(super) struct Driver<M: StateMachine, T> {
     pub(super) inbox: Arc<Inbox<M>>,
     pub(super) writer: SyncSender<WriteRequest>,
     pub(super) pacing: Pacing,
+    /// Ticks since the node was told to stop.
+    pub(super) stopping: Option<u32>,
     pub(super) flush_jobs: Sender<FlushJob>,
     pub(super) snapshots: Sender<SnapshotCommand>,
     pub(super) transport: T,
@@ -105,13 +103,10 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
     pub(super) fn run(mut self) -> Result<(), NodeError> {
         let mut next_tick = Instant::now() + TICK;
         let mut ticked_at = uptime();
-        let mut stopping: Option<u32> = None;
         let mut more = true;
         loop {
-            if !more {
-                self.wait(next_tick, &mut stopping)?;
-            }
-            self.take_events(&mut stopping)?;
+            self.wait(Some(next_tick).filter(|_| !more));
+            let has_more_events = self.take_events()?;
             let now = Instant::now();
             if self.pacing.take_release(now) {
                 self.engine.hold_writes(false);
@@ -119,34 +114,24 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             if self.pacing.take_announcement(now) {
                 self.engine.announce_commits();
             }
-            self.take_proposals();
+            self.take_proposals(now);
             if now >= next_tick {
-                let uptime = uptime();
-                let passed = (uptime - ticked_at).as_millis() / TICK.as_millis();
-                ticked_at = uptime;
-                self.inbox.ticked_at.store(uptime.as_millis() as u64, Ordering::Release);
-                self.engine.tick(u32::try_from(passed).unwrap_or(u32::MAX).max(1));
+                self.tick(&mut ticked_at);
                 // After a delay, the thread does not repeat the missed ticks, because they would cause several
                 // elections in a row.
                 next_tick = (next_tick + TICK).max(now + TICK / 2);
-                self.publish_statuses();
-                if let Some(ticks) = &mut stopping {
-                    *ticks += 1;
-                }
             }
             let out = self.engine.poll()?;
             let applied = out.applied;
             if let Some(request) = &out.write {
                 self.pacing.on_write_started(now, request.write.groups.len());
             }
-            if out.has_unannounced_commits {
-                self.pacing.on_commit(now);
-            }
-            more = self.execute(out)?;
+            self.pacing.set_unannounced(now, out.has_unannounced_commits);
+            more = self.execute(out)? || has_more_events;
             if applied > 0 {
                 crate::metrics::record_apply_round(now.elapsed().as_secs_f64() / applied as f64);
             }
-            if let Some(ticks) = stopping
+            if let Some(ticks) = self.stopping
                 && !more
                 && (self.may_stop() || ticks >= STOP_TICKS_MAX)
             {
@@ -161,46 +146,94 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         self.state.flush().map_err(NodeError::Storage)
     }
 
-    /// Sleeps until the next input or deadline. While no log write can start, proposals do not wake this thread: they could
-    /// only be queued, and a wakeup for each of them would be most of the thread's cost.
-    fn wait(&mut self, next_tick: Instant, stopping: &mut Option<u32>) -> Result<(), NodeError> {
-        let mut timeout = self.pacing.deadline(next_tick).saturating_duration_since(Instant::now());
-        if self.engine.waits_for_storage() {
-            timeout = timeout.min(BACKPRESSURE_PAUSE);
+    fn tick(&mut self, ticked_at: &mut Duration) {
+        let uptime = uptime();
+        let passed = (uptime - *ticked_at).as_millis() / TICK.as_millis();
+        *ticked_at = uptime;
+        self.inbox.ticked_at.store(uptime.as_millis() as u64, Ordering::Release);
+        self.engine.tick(u32::try_from(passed).unwrap_or(u32::MAX).max(1));
+        self.publish_statuses();
+        if let Some(ticks) = &mut self.stopping {
+            *ticks += 1;
         }
-        // Set before the check, so that a proposal is either seen here or sends `Event::Wake`.
-        self.inbox.wants_wake.store(self.takes_proposals(), Ordering::SeqCst);
-        if self.takes_proposals() && !self.proposals.is_empty() {
-            timeout = Duration::ZERO;
+    }
+
+    /// Receives the messages of other nodes. With a `limit`, sleeps before that until the next input or deadline.
+    fn wait(&mut self, limit: Option<Instant>) {
+        let timeout = limit.map_or(Duration::ZERO, |limit| self.prepare_sleep(limit));
+        let Self { transport, engine, inbox, .. } = self;
+        transport.wait(&inbox.events.wakeup, timeout, &mut |envelope| engine.receive(envelope));
+        inbox.wakes_from.store(WAKES_NEVER, Ordering::Relaxed);
+    }
+
+    /// Returns the time until the next deadline. Proposals wake this thread only if they can start a batch: a wakeup for each
+    /// of them would be most of the thread's cost.
+    fn prepare_sleep(&self, limit: Instant) -> Duration {
+        let now = Instant::now();
+        let may_batch = self.may_batch(now);
+        let takes_proposals = self.takes_proposals();
+        let wakes_from = match (may_batch, takes_proposals) {
+            (true, true) => Urgency::MayWait as u8,
+            (false, _) if !self.engine.is_writing() => Urgency::Urgent as u8,
+            (true, false) | (false, _) => WAKES_NEVER,
+        };
+        // Set before the checks, so that a proposal is either seen here or wakes the thread.
+        self.inbox.wakes_from.store(wakes_from, Ordering::SeqCst);
+        let may_batch = may_batch || self.inbox.is_urgent.load(Ordering::SeqCst);
+        if may_batch && takes_proposals && !self.proposals.is_empty() {
+            return Duration::ZERO;
         }
-        let event = self.events.recv_timeout(timeout);
-        self.inbox.wants_wake.store(false, Ordering::SeqCst);
-        event.map_or(Ok(()), |event| self.take_event(event, stopping))
+        let deadlines = [
+            self.pacing.next_announcement(),
+            self.pacing.next_release().filter(|_| may_batch || self.engine.has_queued_changes()),
+            (!may_batch && !self.engine.is_writing()).then(|| self.pacing.next_batch()),
+            self.engine.waits_for_storage().then(|| now + BACKPRESSURE_PAUSE),
+        ];
+        deadlines.into_iter().flatten().fold(limit, Instant::min).saturating_duration_since(now)
     }
 
     fn takes_proposals(&self) -> bool {
         self.engine.may_write() || self.engine.is_storage_full()
     }
 
-    fn take_events(&mut self, stopping: &mut Option<u32>) -> Result<(), NodeError> {
-        for _ in 0..POLL_INPUTS_MAX {
-            let Ok(event) = self.events.try_recv() else { break };
-            self.take_event(event, stopping)?;
-        }
-        Ok(())
+    fn may_batch(&self, now: Instant) -> bool {
+        self.pacing.next_batch() <= now
+            || self.inbox.is_urgent.load(Ordering::SeqCst)
+            || self.stopping.is_some()
     }
 
-    fn take_proposals(&mut self) {
-        let count = if self.takes_proposals() { POLL_INPUTS_MAX } else { 0 };
-        for Proposal { group, term, command, reply } in self.proposals.try_iter().take(count) {
+    /// Returns whether further events may wait.
+    fn take_events(&mut self) -> Result<bool, NodeError> {
+        for _ in 0..POLL_INPUTS_MAX {
+            let Ok(event) = self.events.try_recv() else { return Ok(false) };
+            self.take_event(event)?;
+        }
+        Ok(true)
+    }
+
+    fn take_proposals(&mut self, now: Instant) {
+        if !self.takes_proposals() || !self.may_batch(now) {
+            return;
+        }
+        let is_urgent = self.inbox.is_urgent.swap(false, Ordering::SeqCst);
+        let mut count = 0;
+        for Proposal { group, term, command, reply } in self.proposals.try_iter() {
             self.inbox.bytes.fetch_sub(command.len(), Ordering::Relaxed);
             self.engine.propose(group, command, term, reply);
+            count += 1;
+            if count == POLL_INPUTS_MAX {
+                self.inbox.is_urgent.store(true, Ordering::SeqCst);
+                break;
+            }
         }
+        if count > 0 {
+            self.pacing.on_batch(now, count, is_urgent);
+        }
+        self.inbox.is_batching.store(self.pacing.is_batching(now), Ordering::Relaxed);
     }
 
-    fn take_event(&mut self, event: Event<M>, stopping: &mut Option<u32>) -> Result<(), NodeError> {
+    fn take_event(&mut self, event: Event<M>) -> Result<(), NodeError> {
         match event {
-            Event::Wake => {}
             Event::Barrier(group, reply) => self.engine.read_barrier(group, reply),
             Event::Membership(group, changes, reply) => {
                 self.engine.change_membership(group, &changes, reply);
@@ -213,13 +246,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
                 }
             }
             Event::Destroy(group, replica) => self.engine.destroy(group, replica),
-            Event::Messages(envelope, bytes) => {
-                if let Some(waiting) = self.inbox.peer_bytes.lock().get_mut(&envelope.sender.node) {
-                    *waiting -= bytes;
-                }
-                self.engine.receive(envelope);
-            }
-            Event::Unreachable(node) => self.engine.on_unreachable(node),
+            Event::Messages(envelope) => self.engine.receive(envelope),
             Event::Disconnected(node) => self.engine.on_disconnected(node),
             Event::Written(token, Ok(())) => {
                 self.engine.on_persisted(token);
@@ -246,7 +273,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             Event::Draining(draining) => self.engine.set_draining(draining),
             Event::Bridge(is_bridge) => self.engine.set_bridge(is_bridge),
             Event::Stop => {
-                stopping.get_or_insert(0);
+                self.stopping.get_or_insert(0);
                 self.engine.set_draining(true);
             }
         }
@@ -281,7 +308,9 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             by_node.entry(to).or_default().push(message);
         }
         for (to, messages) in by_node {
-            self.transport.send(to, Envelope { sender, messages });
+            if !self.transport.send(to, Envelope { sender, messages }) {
+                self.engine.on_unreachable(to);
+            }
         }
     }
 

@@ -10,7 +10,7 @@
 //!
 //! [`poll`](super::poll) implements polling. [`replicas`](super::replicas) creates, removes and isolates replicas.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use super::compaction::Compaction;
 use super::disk_speed::DiskSpeed;
 use super::error::{NodeError, ProposeError};
 use super::group::Shared;
-use super::limits::{HEARTBEAT_TICKS, LEASE_TICKS, STAGNATION_PAUSE_TICKS};
+use super::limits::{HEARTBEAT_TICKS, LEASE_TICKS, POSITION_MESSAGE_TICKS, STAGNATION_PAUSE_TICKS};
 use super::membership::MemberChange;
 use super::output::{FetchResult, Output, WriteRequest, WriteToken};
 use super::peers::Peers;
@@ -49,6 +49,12 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) slot_of_group: HashMap<GroupId, usize>,
     /// Slots with inputs since the last poll.
     pub(super) dirty: Vec<usize>,
+    /// Slots that had changes for the next log write when they were last polled.
+    pub(super) queued: BTreeSet<usize>,
+    /// Slots whose followers may not know a commit.
+    pub(super) unannounced: BTreeSet<usize>,
+    /// Nodes to which messages were dropped since the last tick.
+    unreachable: BTreeSet<NodeId>,
     /// Slots whose committed entries wait until the state store accepts writes again.
     pub(super) waiting_for_storage: Vec<usize>,
     pub(super) out: Output<M::Outcome, P, D>,
@@ -97,6 +103,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             slots: Vec::new(),
             slot_of_group: HashMap::new(),
             dirty: Vec::new(),
+            queued: BTreeSet::new(),
+            unannounced: BTreeSet::new(),
+            unreachable: BTreeSet::new(),
             waiting_for_storage: Vec::new(),
             out: Output::default(),
             in_flight: None,
@@ -119,7 +128,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             is_rolled_back: false,
             must_store_rollback: false,
             rolled_back_replicas: HashMap::new(),
-            position_message_ticks: 0,
+            // The first messages make the transport connect before the first election.
+            position_message_ticks: POSITION_MESSAGE_TICKS,
             heartbeat_ticks: 0,
         }
     }
@@ -130,6 +140,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.disk_speed.tick(self.in_flight.as_mut());
         self.check_damage();
         self.peers.tick();
+        self.announce_commits();
+        let unreachable = std::mem::take(&mut self.unreachable);
         let reason = self.transfer_reason();
         let mut leaders = 0;
         let mut is_stagnant = false;
@@ -139,7 +151,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         let heartbeat_ticks = self.heartbeat_ticks;
         for slot in 0..self.slots.len() {
             let peers = std::mem::take(&mut self.peers);
-            let leads = self.with(slot, |group, out| {
+            let ticked = self.with(slot, |group, out| {
+                group.probe(&unreachable);
                 if passed as usize >= LEASE_TICKS {
                     group.step_down();
                 }
@@ -147,11 +160,14 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 group.tick(reason.any(), out);
                 group.align_heartbeat(heartbeat_ticks);
                 group.transfer_if_needed(reason, &peers);
-                Ok(group.leads())
+                Ok((group.leads(), group.is_quiet()))
             });
             self.peers = peers;
-            leaders += u32::from(leads == Some(true));
-            self.mark_dirty(slot);
+            let (leads, is_quiet) = ticked.unwrap_or_default();
+            leaders += u32::from(leads);
+            if !is_quiet {
+                self.mark_dirty(slot);
+            }
         }
         self.report = reason.report(leaders);
         self.stagnation_pause = if is_stagnant {
@@ -191,18 +207,10 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
-    /// Reports that messages to a node were dropped. Raft then probes its replicas with one append at a time.
+    /// Reports that messages to a node were dropped. From the next tick on, Raft probes its replicas with one append at a
+    /// time.
     pub fn on_unreachable(&mut self, node: NodeId) {
-        for slot in 0..self.slots.len() {
-            self.with(slot, |group, _| {
-                if group.leads() {
-                    let members = Arc::clone(&group.members);
-                    let there = members.replicas().filter(|replica| replica.node() == node);
-                    there.for_each(|replica| group.raft.report_unreachable(replica.0));
-                }
-                Ok(())
-            });
-        }
+        self.unreachable.insert(node);
     }
 
     /// Reports that the connection to a node broke. The groups that it leads start their elections sooner.

@@ -4,11 +4,13 @@
 //! [`apply`](super::apply) applies committed entries. [`leadership`](super::leadership) and
 //! [`leader_transfer`](super::leader_transfer) control elections and leadership transfers.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use raft::eraftpb::ConfChangeV2;
-use raft::{Config, RawNode};
+use raft::{Config, ProgressState, RawNode};
 
 use super::activity::Activity;
 use super::apply::Batch;
@@ -22,7 +24,7 @@ use super::leadership::ElectionTimeout;
 use super::limits::{
     APPEND_BYTES_MAX, APPENDS_INFLIGHT_MAX, APPLY_BYTES_MAX, ELECTION_TICKS_MIN,
     ELECTION_TICKS_SPREAD, HEARTBEAT_TICKS, LEASE_TICKS, RELUCTANT_TICKS, TAIL_BYTES_MAX,
-    TAIL_KEPT_BYTES, UNAPPLIED_BYTES_MAX,
+    UNAPPLIED_BYTES_MAX,
 };
 use super::logger::raft_logger;
 use super::membership::Membership;
@@ -45,6 +47,8 @@ pub(crate) struct Shared {
     pub(crate) state: Arc<dyn StateStore>,
     pub(crate) queued_bytes: QueuedBytes,
     pub(crate) read_budget: ReadBudget,
+    /// The share of each group in [`TAILS_KEPT_BYTES`](super::limits::TAILS_KEPT_BYTES).
+    pub(crate) tail_kept_bytes: AtomicUsize,
 }
 
 /// The proposer of a membership change, and the position of the change in the log.
@@ -75,11 +79,11 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) members_index: u64,
     /// Index of the last committed entry that Raft has delivered.
     pub(super) committed: u64,
-    /// The commit index in the last append to a follower.
-    pub(super) announced: u64,
+    /// On the leader: the highest commit index that was sent to each follower.
+    pub(super) announced: BTreeMap<u64, u64>,
     /// A batch that could not be written because the disk is full. It is retried with each tick.
     pub(super) stalled: Option<Batch<M::Outcome, P>>,
-    /// A part of the state is damaged; see [`damage`](super::damage).
+    /// A part of the state is damaged. A snapshot does not clear this, because it keeps most events. See [`damage`](super::damage).
     pub(super) is_damaged: bool,
     /// Set while the state is incomplete. Nothing is applied then, and the replica does not campaign.
     pub(super) fetching: Option<Fetching>,
@@ -136,7 +140,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             member_waiter: None,
             persistence,
             committed: plan.applied.index,
-            announced: 0,
+            announced: BTreeMap::new(),
             members: Arc::new(Membership::of(&plan.applied.members)),
             members_index: plan.applied.index,
             fetching: is_partial.then(Fetching::partial),
@@ -252,23 +256,33 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
+    pub(super) fn wants_read_index(&self) -> bool {
+        self.barriers.needs_request() && self.leads() && self.raft.raft.commit_to_current_term()
+    }
+
     /// Sends a ReadIndex request for the waiting read barriers. It waits until the leader has committed an entry of its
     /// own term, because Raft would drop the request before.
     pub(super) fn request_read_index(&mut self) {
-        if self.barriers.needs_request() && self.leads() && self.raft.raft.commit_to_current_term()
-        {
+        if self.wants_read_index() {
             let request = self.barriers.start_request();
             self.raft.read_index(request);
         }
     }
 
-    /// Drops entries in memory that are durable and applied.
+    /// Drops entries in memory that are durable and applied. A leader keeps some for followers that receive appends.
     pub(super) fn trim_tail(&mut self) {
-        let durable = self.raft.raft.raft_log.persisted;
-        let applied = self.applied.index;
-        let keep = if self.members.has_peers(self.replica) { TAIL_KEPT_BYTES } else { 0 };
+        let raft = &self.raft.raft;
+        let durable = raft.raft_log.persisted;
+        let unneeded = durable.min(self.applied.index);
+        let mut replicated = unneeded;
+        if self.leads() {
+            let receiving =
+                raft.prs().iter().filter(|(_, it)| it.state == ProgressState::Replicate);
+            replicated = receiving.map(|(_, follower)| follower.matched).fold(unneeded, u64::min);
+        }
         let storage = self.raft.mut_store();
-        storage.trim(durable.min(applied), keep);
+        storage.trim(replicated, 0);
+        storage.trim(unneeded, self.shared.tail_kept_bytes.load(Ordering::Relaxed));
         if storage.tail_bytes() > TAIL_BYTES_MAX {
             storage.trim(durable, TAIL_BYTES_MAX);
         }
@@ -326,7 +340,6 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.applied = plan.applied;
         out.progress.push((self.id, self.applied.index));
         self.fetching = None;
-        self.is_damaged = false;
         self.installed_at = Some(self.ticks);
         self.timeout = ElectionTimeout::default();
         self.pin_election_timeout();
@@ -352,7 +365,7 @@ fn raft_node(
         max_committed_size_per_ready: APPLY_BYTES_MAX,
         check_quorum: true,
         pre_vote: true,
-        // See `announce_commit`. Changes of group 0 wait until all nodes have applied them.
+        // See `commits.rs`. Changes of group 0 wait until all nodes have applied them.
         skip_bcast_commit: id != GroupId(0),
         // With `batch_append`, raft 0.7.0 merges appends that are not contiguous.
         batch_append: shared.config.defects.has(Defect::AppendWithGap),

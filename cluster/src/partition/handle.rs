@@ -1,8 +1,8 @@
 //! Access to one partition from the rest of the process.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use tokio::sync::{oneshot, watch};
 
 use super::driver::{DoneReply, Event, Proposal, ProposalReply};
 use super::error::ProposeError;
-use super::limits::{INBOX_BYTES_MAX, LEASE_TICKS, TICK};
+use super::limits::{BATCH_BYTES_FULL, INBOX_BYTES_MAX, LEASE_TICKS, TICK};
 use super::membership::MemberChange;
 use super::output::{GroupStatus, Leadership};
 use super::views::ViewResult;
+use super::wakeup::Wakeup;
 use super::workers::SnapshotMessage;
 use crate::machine::{GroupId, NodeId, StateMachine};
 
@@ -38,18 +39,62 @@ impl Views {
     }
 }
 
+/// Whether a command may wait for others, so that they share one batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// On a busy node, the command waits up to [`BATCH_INTERVAL`](super::limits::BATCH_INTERVAL).
+    MayWait = 1,
+    /// The command starts a batch, together with all that wait.
+    Urgent = 2,
+}
+
+/// The value of [`Inbox::wakes_from`] while no proposal wakes the engine thread.
+pub(super) const WAKES_NEVER: u8 = u8::MAX;
+
+/// Passes events to the engine thread, and wakes it.
+pub(super) struct EventSender<M> {
+    /// A channel of the standard library, because it is cheaper than those of crossbeam.
+    pub(super) channel: SyncSender<Event<M>>,
+    pub(super) wakeup: Arc<Wakeup>,
+}
+
+impl<M> EventSender<M> {
+    /// Waits while the channel is full. Returns `false` if the engine thread has ended.
+    pub(super) fn send(&self, event: Event<M>) -> bool {
+        let is_sent = self.channel.send(event).is_ok();
+        self.wakeup.notify();
+        is_sent
+    }
+
+    pub(super) fn try_send(&self, event: Event<M>) -> Result<(), ProposeError> {
+        self.channel.try_send(event).map_err(|error| match error {
+            mpsc::TrySendError::Full(_) => ProposeError::Busy,
+            mpsc::TrySendError::Disconnected(_) => ProposeError::Stopped,
+        })?;
+        self.wakeup.notify();
+        Ok(())
+    }
+}
+
+impl<M> Clone for EventSender<M> {
+    fn clone(&self) -> Self {
+        Self { channel: self.channel.clone(), wakeup: Arc::clone(&self.wakeup) }
+    }
+}
+
 /// The inputs of the engine thread.
 pub(super) struct Inbox<M: StateMachine> {
     pub(super) proposals: Sender<Proposal<M::Outcome>>,
-    /// Whether the next proposal must send [`Event::Wake`].
-    pub(super) wants_wake: AtomicBool,
-    /// A channel of the standard library, because those of crossbeam spin and yield before their receiver sleeps.
-    pub(super) events: SyncSender<Event<M>>,
+    /// The lowest [`Urgency`] with which a proposal must wake the thread.
+    pub(super) wakes_from: AtomicU8,
+    /// Whether `proposals` must not wait for the next batch.
+    pub(super) is_urgent: AtomicBool,
+    /// See [`PartitionHandle::is_batching`].
+    pub(super) is_batching: AtomicBool,
+    pub(super) events: EventSender<M>,
     pub(super) snapshots: Sender<SnapshotMessage>,
     /// Bytes of the commands in `proposals`.
     pub(super) bytes: AtomicUsize,
-    /// Bytes of the messages of each node in `events`.
-    pub(super) peer_bytes: Mutex<BTreeMap<NodeId, usize>>,
     /// [`uptime`] of the last tick, in milliseconds.
     pub(super) ticked_at: AtomicU64,
 }
@@ -96,7 +141,8 @@ impl<M: StateMachine> PartitionHandle<M> {
         command: Bytes,
     ) -> Result<oneshot::Receiver<Result<M::Outcome, ProposeError>>, ProposeError> {
         let (reply, answer) = oneshot::channel();
-        self.submit(command, None, ProposalReply::Channel(reply)).map_err(|(_, error)| error)?;
+        let reply = ProposalReply::Channel(reply);
+        self.submit(command, None, Urgency::Urgent, reply).map_err(|(_, error)| error)?;
         Ok(answer)
     }
 
@@ -107,7 +153,7 @@ impl<M: StateMachine> PartitionHandle<M> {
         command: Bytes,
         reply: Box<dyn FnOnce(Result<M::Outcome, ProposeError>) + Send>,
     ) {
-        self.propose_in(None, command, reply);
+        self.propose_in(None, Urgency::Urgent, command, reply);
     }
 
     /// Like [`propose_with`](Self::propose_with), for a command that is valid only while this node leads in `term`.
@@ -115,10 +161,12 @@ impl<M: StateMachine> PartitionHandle<M> {
     pub fn propose_in(
         &self,
         term: Option<u64>,
+        urgency: Urgency,
         command: Bytes,
         reply: Box<dyn FnOnce(Result<M::Outcome, ProposeError>) + Send>,
     ) {
-        if let Err((reply, error)) = self.submit(command, term, ProposalReply::Call(reply)) {
+        if let Err((reply, error)) = self.submit(command, term, urgency, ProposalReply::Call(reply))
+        {
             reply.answer(Err(error));
         }
     }
@@ -193,6 +241,12 @@ impl<M: StateMachine> PartitionHandle<M> {
         self.view.leadership.borrow().leading && uptime().saturating_sub(ticked_at) < lease
     }
 
+    /// Whether many commands wait for the budget of this node, and none is urgent. A short delay before a proposal then
+    /// costs its client little.
+    pub fn is_batching(&self) -> bool {
+        self.inbox.is_batching.load(Ordering::Relaxed)
+    }
+
     /// The term in which this node leads, as the engine published it last.
     pub fn led_term(&self) -> Option<u64> {
         let leadership = self.view.leadership.borrow();
@@ -208,6 +262,7 @@ impl<M: StateMachine> PartitionHandle<M> {
         &self,
         command: Bytes,
         term: Option<u64>,
+        urgency: Urgency,
         reply: ProposalReply<M::Outcome>,
     ) -> Result<(), (ProposalReply<M::Outcome>, ProposeError)> {
         let bytes = command.len();
@@ -224,23 +279,25 @@ impl<M: StateMachine> PartitionHandle<M> {
         if let Err((_, error)) = &result {
             self.inbox.bytes.fetch_sub(bytes, Ordering::Relaxed);
             crate::metrics::count_refusal(error);
-        } else if self.inbox.wants_wake.swap(false, Ordering::SeqCst) {
-            // A full inbox wakes the thread anyway.
-            let _ = self.send(Event::Wake);
+        } else {
+            let is_full = before + bytes >= BATCH_BYTES_FULL;
+            self.inbox.on_proposed(if is_full { Urgency::Urgent } else { urgency });
         }
         result
     }
 
     fn send(&self, event: Event<M>) -> Result<(), ProposeError> {
-        self.inbox.send(event)
+        self.inbox.events.try_send(event)
     }
 }
 
 impl<M: StateMachine> Inbox<M> {
-    pub(super) fn send(&self, event: Event<M>) -> Result<(), ProposeError> {
-        self.events.try_send(event).map_err(|error| match error {
-            mpsc::TrySendError::Full(_) => ProposeError::Busy,
-            mpsc::TrySendError::Disconnected(_) => ProposeError::Stopped,
-        })
+    fn on_proposed(&self, urgency: Urgency) {
+        if urgency == Urgency::Urgent {
+            self.is_urgent.store(true, Ordering::SeqCst);
+        }
+        if urgency as u8 >= self.wakes_from.load(Ordering::SeqCst) {
+            self.events.wakeup.notify();
+        }
     }
 }

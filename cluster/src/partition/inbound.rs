@@ -47,7 +47,11 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 && let Some(&slot) = self.slot_of_group.get(&message.group)
             {
                 self.with(slot, |group, _| {
-                    group.step(sender.node, &message.payload, refuses_lead);
+                    if message.kind == MessageKind::Commit {
+                        group.on_commit_message(sender.node, &message.payload);
+                    } else {
+                        group.step(sender.node, &message.payload, refuses_lead);
+                    }
                     Ok(())
                 });
                 self.mark_dirty(slot);

@@ -56,7 +56,6 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let raft = &mut self.raft.raft;
             raft.election_elapsed = raft.election_elapsed.min(LEASE_TICKS);
         }
-        self.announce_commit();
         self.raft.tick();
         if self.leads() {
             self.activity.record(&self.raft, self.ticks);
@@ -124,6 +123,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 }
                 self.unresolved_since = self.proposals.has_waiters().then_some(self.ticks);
                 self.offers.clear();
+                self.announced.clear();
             }
             if led.is_some() {
                 // Entries of an earlier term are applied if they are still in the log. The proposers of all other

@@ -7,6 +7,13 @@ pub const TICK: Duration = Duration::from_millis(50);
 /// Default of [`NodeConfig::sync_interval`](super::NodeConfig::sync_interval). No device notices this delay, and it saves a
 /// quarter of the CPU time at 5,000 messages per second.
 pub const SYNC_INTERVAL: Duration = Duration::from_millis(1);
+/// A busy node proposes commands that [may wait](super::Urgency::MayWait) once in this time. Each batch wakes about ten threads
+/// on three nodes, which costs as much as 50 commands.
+pub const BATCH_INTERVAL: Duration = Duration::from_millis(4);
+/// Batches that a quiet node may propose without a pause.
+pub const BATCH_BURST: u32 = 10;
+/// Bytes of waiting commands that start a batch at once. Otherwise the window of a client would limit its rate.
+pub const BATCH_BYTES_FULL: usize = 64 << 10;
 /// Longest time until a leader tells its followers of a commit, unless an append does. Only consumers on other nodes wait for it.
 pub const COMMIT_DELAY: Duration = Duration::from_millis(10);
 /// Ticks between two heartbeats of a leader.
@@ -67,8 +74,9 @@ pub const UNAPPLIED_BYTES_MAX: usize = 64 << 20;
 pub const WRITE_BYTES_FULL: u64 = 8 << 20;
 /// Bytes of committed entries that one transaction applies (at least one entry).
 pub const APPLY_BYTES_MAX: u64 = 4 << 20;
-/// Bytes of newest entries that a group with peers keeps in memory although they are durable and applied.
-pub const TAIL_KEPT_BYTES: usize = 1 << 20;
+/// Bytes of durable and applied entries that the leaders of a node keep in memory for slow followers. Each group has an
+/// equal share.
+pub const TAILS_KEPT_BYTES: usize = 64 << 20;
 /// Bytes of entries that a group keeps in memory. Above this, durable entries are evicted even if they are not applied.
 pub const TAIL_BYTES_MAX: usize = 64 << 20;
 /// Entries that a replica may lag behind the leader when it becomes a voter.
@@ -117,8 +125,6 @@ pub const STABLE_TICKS: u64 = 1_200;
 pub const INBOX_INPUTS_MAX: usize = 65_536;
 /// Bytes of commands that wait for the engine thread.
 pub const INBOX_BYTES_MAX: usize = 256 << 20;
-/// Bytes of messages of one peer that wait for the engine thread. Further appends are dropped; Raft sends them again.
-pub const PEER_INBOX_BYTES_MAX: usize = 64 << 20;
 /// Events, and also proposals, that the engine thread takes from its inbox between two calls of `Engine::poll`.
 pub const POLL_INPUTS_MAX: usize = 16_384;
 

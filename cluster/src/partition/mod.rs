@@ -20,6 +20,7 @@ mod activity;
 mod apply;
 mod barriers;
 pub(crate) mod batch;
+mod commits;
 mod compaction;
 mod config;
 mod damage;
@@ -54,13 +55,14 @@ mod stagnation;
 mod tail;
 mod transport;
 mod views;
+mod wakeup;
 mod workers;
 
 pub use config::EngineConfig;
 pub use defect::{Defect, Defects};
 pub use engine::Engine;
 pub use error::{NodeError, ProposeError, ReplicaError};
-pub use handle::PartitionHandle;
+pub use handle::{PartitionHandle, Urgency};
 pub use membership::{MemberChange, Membership};
 pub use node::{Node, NodeConfig};
 pub use output::{
@@ -72,3 +74,4 @@ pub use transport::{
     Envelope, HubId, MessageKind, NoPeers, NodeReport, PeerMessage, Sender, Transport,
 };
 pub use views::ViewResult;
+pub use wakeup::Wakeup;

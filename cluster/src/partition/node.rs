@@ -2,10 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize};
 use std::sync::mpsc::sync_channel;
 use std::thread::{Builder, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{bounded, unbounded};
 use parking_lot::Mutex;
@@ -15,11 +15,12 @@ use super::config::EngineConfig;
 use super::driver::{Driver, Event};
 use super::engine::Engine;
 use super::error::{NodeError, ProposeError, panic_message};
-use super::handle::{Inbox, PartitionHandle, Views, uptime};
-use super::limits::{INBOX_INPUTS_MAX, PEER_INBOX_BYTES_MAX, SYNC_INTERVAL};
+use super::handle::{EventSender, Inbox, PartitionHandle, Views, WAKES_NEVER, uptime};
+use super::limits::{INBOX_INPUTS_MAX, SYNC_INTERVAL};
 use super::pacing::Pacing;
 use super::snapshot::{SnapshotConfig, Snapshots};
 use super::transport::{Envelope, MessageKind, Transport};
+use super::wakeup::Wakeup;
 use super::workers::{SnapshotMessage, flush_state, run_snapshots, write_log};
 use crate::log::LogStore;
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
@@ -35,7 +36,8 @@ const SNAPSHOT_MESSAGES_MAX: usize = 64;
 pub struct NodeConfig {
     /// Settings of its engine.
     pub engine: EngineConfig,
-    /// Shortest time between the starts of two log writes, while several clients write.
+    /// Shortest time between the starts of two log writes, while several clients write. Zero also turns off the budget of
+    /// batches ([`BATCH_INTERVAL`](super::limits::BATCH_INTERVAL)).
     pub sync_interval: Duration,
 }
 
@@ -88,7 +90,9 @@ impl<M: StateMachine> Node<M> {
         snapshot_config.defects = defects;
         let snapshots = Snapshots::new(Arc::clone(&state), snapshot_config);
         let (proposals_in, proposals) = bounded(INBOX_INPUTS_MAX);
-        let (events_in, events) = sync_channel(INBOX_INPUTS_MAX);
+        let (channel, events) = sync_channel(INBOX_INPUTS_MAX);
+        let wakeup = Wakeup::new().map_err(|error| NodeError::Config(error.to_string()))?;
+        let events_in = EventSender { channel, wakeup: Arc::new(wakeup) };
         let (messages_in, messages) = bounded(SNAPSHOT_MESSAGES_MAX);
         let (writer, requests) = sync_channel(1);
         let (flush_jobs, work) = bounded(FLUSH_JOBS_MAX);
@@ -96,11 +100,12 @@ impl<M: StateMachine> Node<M> {
         let (commands_in, commands) = unbounded();
         let inbox = Arc::new(Inbox {
             proposals: proposals_in,
-            wants_wake: AtomicBool::new(false),
+            wakes_from: AtomicU8::new(WAKES_NEVER),
+            is_urgent: AtomicBool::new(false),
+            is_batching: AtomicBool::new(false),
             events: events_in.clone(),
             snapshots: messages_in,
             bytes: AtomicUsize::new(0),
-            peer_bytes: Mutex::default(),
             ticked_at: AtomicU64::new(uptime().as_millis() as u64),
         });
         let driver = Driver {
@@ -109,7 +114,8 @@ impl<M: StateMachine> Node<M> {
             events,
             inbox: Arc::clone(&inbox),
             writer,
-            pacing: Pacing::new(config.sync_interval),
+            pacing: Pacing::new(config.sync_interval, Instant::now()),
+            stopping: None,
             flush_jobs,
             snapshots: commands_in,
             transport,
@@ -151,7 +157,7 @@ impl<M: StateMachine> Node<M> {
         replica: ReplicaId,
         machine: M,
     ) -> Result<(), ProposeError> {
-        self.inbox.send(Event::Create(group, replica, Box::new(machine)))
+        self.inbox.events.try_send(Event::Create(group, replica, Box::new(machine)))
     }
 
     /// Deletes a replica with its data; see [`Engine::destroy`].
@@ -159,12 +165,12 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// As [`create`](Self::create).
     pub fn destroy(&self, group: GroupId, replica: ReplicaId) -> Result<(), ProposeError> {
-        self.inbox.send(Event::Destroy(group, replica))
+        self.inbox.events.try_send(Event::Destroy(group, replica))
     }
 
-    /// Queues messages of another node, which the transport must have authenticated. If the inbox for that node is
-    /// full, appends are dropped; Raft sends them again. Returns the number of dropped messages.
-    pub fn receive(&self, mut envelope: Envelope) -> usize {
+    /// Queues messages of another node that have arrived on another thread than that of the engine. The transport must
+    /// have authenticated them. If the inbox is full, they are dropped, and their sender repeats them.
+    pub fn receive(&self, mut envelope: Envelope) {
         let node = envelope.sender.node;
         let mut dropped = 0;
         for message in
@@ -174,52 +180,30 @@ impl<M: StateMachine> Node<M> {
                 SnapshotMessage { from: node, group: message.group, payload: message.payload };
             dropped += usize::from(self.inbox.snapshots.try_send(message).is_err());
         }
-        let bytes = {
-            let mut waiting = self.inbox.peer_bytes.lock();
-            let waiting = waiting.entry(node).or_default();
-            if *waiting + envelope.payload_bytes() > PEER_INBOX_BYTES_MAX {
-                let before = envelope.messages.len();
-                envelope.messages.retain(|message| message.kind == MessageKind::Control);
-                dropped += before - envelope.messages.len();
-            }
-            let bytes = envelope.payload_bytes();
-            *waiting += bytes;
-            bytes
-        };
         let count = envelope.messages.len();
-        if count > 0 && self.inbox.events.try_send(Event::Messages(envelope, bytes)).is_err() {
+        if count > 0 && self.inbox.events.try_send(Event::Messages(envelope)).is_err() {
             dropped += count;
-            if let Some(waiting) = self.inbox.peer_bytes.lock().get_mut(&node) {
-                *waiting -= bytes;
-            }
         }
         if dropped > 0 {
             crate::metrics::count_dropped_messages(dropped);
         }
-        dropped
-    }
-
-    /// Reports that the transport dropped messages to a node, because its queue is full or there is no connection.
-    pub fn on_unreachable(&self, node: NodeId) {
-        // If the inbox is full, Raft notices the loss later by itself.
-        let _ = self.inbox.send(Event::Unreachable(node));
     }
 
     /// Reports that the connection to a node broke. The groups that it leads start their elections sooner.
     pub fn on_disconnected(&self, node: NodeId) {
-        let _ = self.inbox.send(Event::Disconnected(node));
+        let _ = self.inbox.events.try_send(Event::Disconnected(node));
     }
 
     /// Sets whether the disk is nearly full; see [`Engine::set_storage_full`].
     pub fn set_storage_full(&self, full: bool) {
         // If the engine thread has ended, nothing accepts proposals anyway.
-        drop(self.inbox.events.send(Event::StorageFull(full)));
+        self.inbox.events.send(Event::StorageFull(full));
     }
 
     /// Sets whether disk space is low; see [`Engine::set_space_low`].
     pub fn set_space_low(&self, is_low: bool) {
         // If the engine thread has ended, the log does not grow any more.
-        drop(self.inbox.events.send(Event::SpaceLow(is_low)));
+        self.inbox.events.send(Event::SpaceLow(is_low));
     }
 
     /// Sets whether the node is draining; see [`Engine::set_draining`].
@@ -227,7 +211,7 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// As [`create`](Self::create).
     pub fn set_draining(&self, draining: bool) -> Result<(), ProposeError> {
-        self.inbox.send(Event::Draining(draining))
+        self.inbox.events.try_send(Event::Draining(draining))
     }
 
     /// Sets whether the node is the only one that reaches all others; see [`Engine::set_bridge`].
@@ -235,7 +219,7 @@ impl<M: StateMachine> Node<M> {
     /// # Errors
     /// As [`create`](Self::create).
     pub fn set_bridge(&self, is_bridge: bool) -> Result<(), ProposeError> {
-        self.inbox.send(Event::Bridge(is_bridge))
+        self.inbox.events.try_send(Event::Bridge(is_bridge))
     }
 
     /// Waits until a fatal error stops the node, and returns the error.
@@ -262,7 +246,7 @@ impl<M: StateMachine> Node<M> {
         let mut threads = self.threads.lock();
         if !threads.is_empty() {
             // Fails if the engine thread has ended already.
-            drop(self.inbox.events.send(Event::Stop));
+            self.inbox.events.send(Event::Stop);
         }
         // Joins the engine thread first: when it ends, it closes the channels that the other threads read.
         for thread in threads.drain(..).rev() {

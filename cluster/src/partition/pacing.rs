@@ -1,11 +1,24 @@
-//! Delays log writes and commit messages a little, so that more commands share each of them.
+//! Delays batches, log writes and commit messages a little, so that more commands share each of them.
+//!
+//! The *budget of batches* is a token bucket. It applies where a node takes new commands, and not to the writes of
+//! followers: if each step waited, the delays would add up.
 
 use std::time::{Duration, Instant};
 
-use super::limits::COMMIT_DELAY;
+use super::limits::{BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY};
+
+/// After this many batches in a row for which a single command has waited, the only client waits for each reply. The budget
+/// would then limit its rate, and save nothing.
+const SINGLE_BATCHES_MAX: u32 = 3;
+/// The budget is then suspended for this time, or until commands arrive together.
+const SUSPENSION: Duration = Duration::from_secs(5);
+/// From this size on, commands arrive about once per millisecond.
+const LARGE_BATCH_COMMANDS: usize = 4;
+/// A batch that starts within this time after the budget permits it has waited for the budget.
+const WAKEUP_TIME: Duration = Duration::from_micros(500);
 
 /// The deadlines of the engine thread, apart from its ticks.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Pacing {
     sync_interval: Duration,
     /// The earliest time for the next write if the node is busy.
@@ -14,12 +27,58 @@ pub(super) struct Pacing {
     was_shared: bool,
     is_holding: bool,
     announce_at: Option<Instant>,
+    /// From this time on, the budget has a batch. Each further [`BATCH_INTERVAL`] adds another one.
+    next_batch: Instant,
+    single_batches: u32,
+    suspended_until: Instant,
+    /// The last batch had many commands, and none was urgent.
+    was_large: bool,
 }
 
 impl Pacing {
     /// See [`NodeConfig::sync_interval`](super::NodeConfig::sync_interval).
-    pub(super) fn new(sync_interval: Duration) -> Self {
-        Self { sync_interval, ..Self::default() }
+    pub(super) fn new(sync_interval: Duration, now: Instant) -> Self {
+        Self {
+            sync_interval,
+            next_write: None,
+            was_shared: false,
+            is_holding: false,
+            announce_at: None,
+            next_batch: now,
+            single_batches: 0,
+            suspended_until: now,
+            was_large: false,
+        }
+    }
+
+    /// The time from which commands that may wait can start a batch.
+    pub(super) fn next_batch(&self) -> Instant {
+        self.next_batch
+    }
+
+    /// Whether many commands wait for each batch.
+    pub(super) fn is_batching(&self, now: Instant) -> bool {
+        self.was_large && now < self.next_batch
+    }
+
+    /// Charges a batch of `commands` to the budget. An urgent one leaves no debt, so no command waits longer than one interval.
+    pub(super) fn on_batch(&mut self, now: Instant, commands: usize, is_urgent: bool) {
+        let has_waited = now < self.next_batch + WAKEUP_TIME;
+        self.was_large = commands >= LARGE_BATCH_COMMANDS && !is_urgent;
+        if commands > 1 {
+            (self.single_batches, self.suspended_until) = (0, now);
+        } else if has_waited && !is_urgent {
+            self.single_batches += 1;
+        }
+        if self.single_batches >= SINGLE_BATCHES_MAX {
+            (self.single_batches, self.suspended_until) = (0, now + SUSPENSION);
+        }
+        let full = now.checked_sub(BATCH_INTERVAL * (BATCH_BURST - 1)).unwrap_or(now);
+        self.next_batch = if now < self.suspended_until || self.sync_interval.is_zero() {
+            full
+        } else {
+            self.next_batch.clamp(full, now) + BATCH_INTERVAL
+        };
     }
 
     pub(super) fn on_write_started(&mut self, now: Instant, groups: usize) {
@@ -34,6 +93,11 @@ impl Pacing {
         self.is_holding
     }
 
+    /// The time at which a write that must wait may start.
+    pub(super) fn next_release(&self) -> Option<Instant> {
+        self.next_write.filter(|_| self.is_holding)
+    }
+
     /// Returns `true` once when a write that had to wait may start.
     pub(super) fn take_release(&mut self, now: Instant) -> bool {
         let is_due = self.is_holding && self.next_write <= Some(now);
@@ -41,19 +105,19 @@ impl Pacing {
         is_due
     }
 
-    pub(super) fn on_commit(&mut self, now: Instant) {
-        self.announce_at.get_or_insert(now + COMMIT_DELAY);
+    /// Sets whether followers lack commit indexes.
+    pub(super) fn set_unannounced(&mut self, now: Instant, has_unannounced: bool) {
+        self.announce_at = has_unannounced.then(|| self.announce_at.unwrap_or(now + COMMIT_DELAY));
+    }
+
+    /// The time at which followers must be told of the commits.
+    pub(super) fn next_announcement(&self) -> Option<Instant> {
+        self.announce_at
     }
 
     /// Returns `true` once when followers must be told of the commits.
     pub(super) fn take_announcement(&mut self, now: Instant) -> bool {
         self.announce_at.take_if(|at| *at <= now).is_some()
-    }
-
-    /// The next time at which something is due, but at most `limit`.
-    pub(super) fn deadline(&self, limit: Instant) -> Instant {
-        let release = self.next_write.filter(|_| self.is_holding);
-        release.into_iter().chain(self.announce_at).fold(limit, Instant::min)
     }
 }
 
@@ -62,34 +126,88 @@ mod tests {
     use super::*;
 
     const INTERVAL: Duration = Duration::from_millis(4);
+    const MICROSECOND: Duration = Duration::from_micros(1);
+
+    /// Pacing that has been idle for a second, and the current time.
+    fn idle() -> (Pacing, Instant) {
+        let start = Instant::now();
+        (Pacing::new(INTERVAL, start), start + Duration::from_secs(1))
+    }
+
+    /// Commands arrive at this rate for ten seconds. Returns the number of batches and the longest wait.
+    fn run_at(per_second: u32) -> (u32, Duration) {
+        let (mut pacing, start) = idle();
+        let gap = Duration::from_secs(1) / per_second;
+        let mut arrivals = (0..10 * per_second).map(|number| start + gap * number).peekable();
+        let mut batches = 0;
+        let mut longest = Duration::ZERO;
+        while let Some(first) = arrivals.next() {
+            let now = first.max(pacing.next_batch());
+            let others = std::iter::from_fn(|| arrivals.next_if(|at| *at <= now)).count();
+            pacing.on_batch(now, 1 + others, false);
+            batches += 1;
+            longest = longest.max(now - first);
+        }
+        (batches, longest)
+    }
+
+    #[test]
+    fn a_quiet_node_adds_no_delay_and_a_busy_one_at_most_one_interval() {
+        for quiet in [1, 100, 240] {
+            assert_eq!(run_at(quiet), (10 * quiet, Duration::ZERO));
+        }
+        for busy in [500, 2_000, 50_000] {
+            let (batches, longest) = run_at(busy);
+            assert!((2_500..=2_515).contains(&batches), "{batches} batches at {busy}");
+            assert!(longest <= BATCH_INTERVAL, "{longest:?} at {busy}");
+        }
+    }
+
+    #[test]
+    fn urgent_batches_leave_no_debt() {
+        let (mut pacing, now) = idle();
+        (0..1_000).for_each(|_| pacing.on_batch(now, 2, true));
+        assert_eq!(pacing.next_batch(), now + BATCH_INTERVAL);
+    }
+
+    #[test]
+    fn a_client_that_waits_for_each_reply_keeps_its_rate() {
+        for round_trip in [200, 1_000, 3_000].map(|micros| MICROSECOND * micros) {
+            let (mut pacing, start) = idle();
+            let mut now = start;
+            for _ in 0..100_000 {
+                now = now.max(pacing.next_batch());
+                pacing.on_batch(now, 1, false);
+                now += round_trip;
+            }
+            assert!(now - start < round_trip * 100_300, "{:?} with {round_trip:?}", now - start);
+        }
+    }
 
     #[test]
     fn only_a_busy_node_with_a_fast_disk_holds_its_next_write() {
-        let start = Instant::now();
-        let limit = start + 10 * INTERVAL;
         for (took, groups, is_busy, holds) in [
             (INTERVAL / 4, 1, true, true),
             (INTERVAL / 4, 2, false, true),
             (INTERVAL / 4, 1, false, false),
             (INTERVAL, 2, true, false),
         ] {
-            let mut pacing = Pacing::new(INTERVAL);
+            let (mut pacing, start) = idle();
             pacing.on_write_started(start, groups);
             assert_eq!(pacing.on_write_finished(start + took, is_busy), holds);
-            assert_eq!(pacing.deadline(limit), if holds { start + INTERVAL } else { limit });
+            assert_eq!(pacing.next_release(), holds.then_some(start + INTERVAL));
             assert!(!pacing.take_release(start + INTERVAL / 2));
             assert_eq!(pacing.take_release(start + INTERVAL), holds);
-            assert_eq!(pacing.deadline(limit), limit);
+            assert_eq!(pacing.next_release(), None);
         }
     }
 
     #[test]
     fn later_commits_do_not_postpone_the_announcement() {
-        let start = Instant::now();
-        let mut pacing = Pacing::new(INTERVAL);
-        pacing.on_commit(start);
-        pacing.on_commit(start + COMMIT_DELAY / 2);
-        assert_eq!(pacing.deadline(start + 2 * COMMIT_DELAY), start + COMMIT_DELAY);
+        let (mut pacing, start) = idle();
+        pacing.set_unannounced(start, true);
+        pacing.set_unannounced(start + COMMIT_DELAY / 2, true);
+        assert_eq!(pacing.next_announcement(), Some(start + COMMIT_DELAY));
         assert!(!pacing.take_announcement(start + COMMIT_DELAY / 2));
         assert!(pacing.take_announcement(start + COMMIT_DELAY));
         assert!(!pacing.take_announcement(start + 2 * COMMIT_DELAY));

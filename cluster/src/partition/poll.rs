@@ -1,5 +1,6 @@
 //! Implements [`Engine::poll`]: processes the inputs since the last poll.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -10,7 +11,7 @@ use super::group::Group;
 use super::limits::{LOG_READ_BYTES_MAX, WRITE_BYTES_FULL};
 use super::output::{Output, WriteRequest, WriteToken};
 use crate::log::{GroupWrite, LogWrite};
-use crate::machine::StateMachine;
+use crate::machine::{NodeId, StateMachine};
 
 /// The conditions that apply to all groups during one poll.
 #[derive(Clone, Copy)]
@@ -56,8 +57,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                     group.apply_round(out)?;
                     out.applied += 1;
                     group.observe_leadership(out);
-                    group.trim_tail();
                 }
+                group.trim_tail();
                 group.offer_snapshot();
                 Ok((group.has_more(), group.wants_apply()))
             });
@@ -68,7 +69,10 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 Some((false, true)) => self.waiting_for_storage.push(slot),
                 Some((false, false)) | None => {}
             }
+            self.list_later_work(slot);
         }
+        self.attach_commits();
+        self.out.has_unannounced_commits = !self.unannounced.is_empty();
         self.out.more = !self.dirty.is_empty();
         let groups = &self.slots;
         if self.compaction.begin_flush(self.peers.has_unstored_changes, || Self::positions(groups))
@@ -89,6 +93,11 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.in_flight.is_none() && !self.holds_writes
     }
 
+    /// Whether a log write is in flight.
+    pub fn is_writing(&self) -> bool {
+        self.in_flight.is_some()
+    }
+
     /// Sets whether the next log write must wait, so that more changes share it.
     pub fn hold_writes(&mut self, holds: bool) {
         self.holds_writes = holds;
@@ -99,23 +108,23 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 
     /// Whether changes wait for the next log write.
     pub fn has_queued_changes(&self) -> bool {
-        self.groups().any(Group::has_queued_changes)
+        let slots = self.queued.iter().chain(&self.dirty);
+        slots.filter_map(|slot| self.at(*slot)).any(Group::has_queued_changes)
     }
 
     pub(super) fn mark_queued_dirty(&mut self) {
-        for slot in 0..self.slots.len() {
-            if self.at(slot).is_some_and(Group::has_queued_changes) {
-                self.mark_dirty(slot);
-            }
+        for slot in std::mem::take(&mut self.queued) {
+            self.mark_dirty(slot);
         }
     }
 
-    /// Tells followers the commit indexes that no append has carried yet. Each tick does this too.
-    pub fn announce_commits(&mut self) {
-        for slot in 0..self.slots.len() {
-            if self.with(slot, |group, _| Ok(group.announce_commit())) == Some(true) {
-                self.mark_dirty(slot);
-            }
+    /// Remembers the work that a poll has left in a group, so that nothing has to search all groups for it.
+    fn list_later_work(&mut self, slot: usize) {
+        if self.at(slot).is_some_and(Group::has_queued_changes) {
+            self.queued.insert(slot);
+        }
+        if self.at(slot).is_some_and(Group::has_unannounced_commit) {
+            self.unannounced.insert(slot);
         }
     }
 
@@ -213,6 +222,24 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
 
     /// Whether the group needs another poll immediately, apart from applying entries.
     fn has_more(&self) -> bool {
-        self.raft.has_ready() || self.raft.store().has_postponed()
+        self.raft.has_ready() || self.raft.store().has_postponed() || self.wants_read_index()
+    }
+
+    /// Whether a poll after a tick would find nothing to do.
+    pub(super) fn is_quiet(&self) -> bool {
+        !self.has_more()
+            && !self.has_queued_changes()
+            && !self.wants_apply()
+            && self.stalled.is_none()
+            && self.fetching.is_none()
+    }
+
+    /// Stops the pipelines of appends to these nodes.
+    pub(super) fn probe(&mut self, nodes: &BTreeSet<NodeId>) {
+        if self.leads() && !nodes.is_empty() {
+            let members = Arc::clone(&self.members);
+            let there = members.replicas().filter(|replica| nodes.contains(&replica.node()));
+            there.for_each(|replica| self.raft.report_unreachable(replica.0));
+        }
     }
 }

@@ -68,7 +68,6 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                     self.skipped_to = last.index;
                 }
                 self.committed = self.committed.max(last.index);
-                out.has_unannounced_commits |= self.has_unannounced_commit();
             }
             self.has_just_persisted = false;
 
@@ -119,24 +118,6 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
-    fn has_unannounced_commit(&self) -> bool {
-        self.leads()
-            && self.announced < self.raft.raft.raft_log.committed
-            && self.members.has_peers(self.replica)
-    }
-
-    /// Sends the commit index to the followers unless an append has carried it, and returns whether it did. A message for each
-    /// commit would double the messages between nodes.
-    pub(super) fn announce_commit(&mut self) -> bool {
-        let is_needed = self.has_unannounced_commit();
-        if is_needed {
-            // Followers whose appends are paused get it with the next heartbeat.
-            self.announced = self.raft.raft.raft_log.committed;
-            self.raft.raft.bcast_append();
-        }
-        is_needed
-    }
-
     fn send(&mut self, mut messages: Vec<Message>, out: &mut Output<M::Outcome, P, D>) {
         for message in &mut messages {
             if self.defects().has(Defect::CommitUnmatched)
@@ -159,9 +140,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                 self.offers.push((message.to, self.ticks));
                 self.raft.store().offer(None);
             }
-            if kind == MessageType::MsgAppend {
-                self.announced = message.commit;
-            }
+            self.note_announced(message);
             // An empty append only carries the commit index, so a later append to the same follower supersedes it.
             let is_superseded = kind == MessageType::MsgAppend
                 && message.entries.is_empty()
@@ -175,6 +154,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             }
             let message_kind = match kind {
                 MessageType::MsgAppend if !message.entries.is_empty() => MessageKind::Append,
+                MessageType::MsgAppend | MessageType::MsgAppendResponse => MessageKind::Progress,
                 _ => MessageKind::Control,
             };
             let payload = message.encode_to_vec().into();

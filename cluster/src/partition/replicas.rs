@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::config::EngineConfig;
 use super::engine::Engine;
 use super::error::{Fault, NodeError, ProposeError, ReplicaError, panic_message};
 use super::group::{Group, Shared};
+use super::limits::TAILS_KEPT_BYTES;
 use super::output::{GroupStatus, Leadership, Output};
 use super::peers::Peers;
 use super::record::Applied;
@@ -75,6 +76,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             state,
             queued_bytes: Arc::default(),
             read_budget: Arc::new(AtomicU64::new(0)),
+            tail_kept_bytes: Default::default(),
         };
         let mut engine = Self::with_shared(shared);
         engine.peers = Peers::load(&*engine.shared.state).unwrap_or_else(|error| {
@@ -263,6 +265,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     fn slot(&mut self, id: GroupId) -> usize {
         *self.slot_of_group.entry(id).or_insert_with(|| {
             self.slots.push(Slot { id, is_dirty: false, replica: Replica::Absent });
+            let share = TAILS_KEPT_BYTES / self.slots.len();
+            self.shared.tail_kept_bytes.store(share, Ordering::Relaxed);
             self.slots.len() - 1
         })
     }

@@ -33,6 +33,8 @@ pub(crate) struct TailStorage {
     /// Contiguous; when not empty it ends with `last_index`.
     tail: VecDeque<LogEntry>,
     tail_bytes: usize,
+    /// The last entry that was dropped from the tail. Raft asks for its term with each append.
+    evicted: LogStart,
     budget: ReadBudget,
     /// Reads for followers that exceeded the budget.
     postponed: RefCell<Vec<GetEntriesContext>>,
@@ -66,6 +68,7 @@ impl TailStorage {
             last_index,
             tail: VecDeque::new(),
             tail_bytes: 0,
+            evicted: start,
             budget,
             postponed: RefCell::default(),
             offer: RefCell::default(),
@@ -102,6 +105,7 @@ impl TailStorage {
         while self.tail_bytes > keep && self.tail.front().is_some_and(|entry| entry.index <= index)
         {
             if let Some(entry) = self.tail.pop_front() {
+                self.evicted = LogStart { index: entry.index, term: entry.term };
                 self.tail_bytes -= entry_bytes(&entry) as usize;
             }
         }
@@ -192,6 +196,10 @@ impl TailStorage {
         match self.tail.front() {
             Some(first) if index >= first.index => {
                 Ok(self.tail[(index - first.index) as usize].term)
+            }
+            // Otherwise the entry was replaced.
+            Some(_) | None if index == self.evicted.index && index + 1 == self.tail_first() => {
+                Ok(self.evicted.term)
             }
             Some(_) | None => self.log.term(self.group, index),
         }

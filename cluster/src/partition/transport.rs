@@ -1,22 +1,29 @@
 //! Messages between nodes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use ironhub_proto as proto;
 use prost::Message as _;
 
 use super::rollback::LogPosition;
+use super::wakeup::Wakeup;
 use crate::machine::{GroupId, NodeId};
 
 /// Random id of a hub, generated when the hub is created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HubId(pub [u8; 16]);
 
-/// The priority of a message. A transport sends `Control` first and `Snapshot` over its own connection, because a
-/// heartbeat that waits behind bulk data causes an election.
+/// The priority of a message. Only `Append` and `Snapshot` are large, and a transport lets no other kind wait behind them:
+/// a late heartbeat causes an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MessageKind {
-    /// Small messages: votes, heartbeats and responses.
+    /// Votes, heartbeats and their responses.
     Control,
+    /// Responses to appends, and appends without entries.
+    Progress,
+    /// A commit index, which needs no response.
+    Commit,
     /// Log entries, up to [`MESSAGE_BYTES_MAX`](super::limits::MESSAGE_BYTES_MAX).
     Append,
     /// Parts of snapshots, and requests for them.
@@ -88,6 +95,8 @@ impl From<PeerMessage> for proto::PeerMessage {
     fn from(message: PeerMessage) -> Self {
         let kind = match message.kind {
             MessageKind::Control => proto::PeerMessageKind::Control,
+            MessageKind::Progress => proto::PeerMessageKind::Progress,
+            MessageKind::Commit => proto::PeerMessageKind::Commit,
             MessageKind::Append => proto::PeerMessageKind::Append,
             MessageKind::Snapshot => proto::PeerMessageKind::Snapshot,
         };
@@ -100,6 +109,8 @@ impl PeerMessage {
     fn from_proto(message: proto::PeerMessage) -> Option<Self> {
         let kind = match message.kind() {
             proto::PeerMessageKind::Control => MessageKind::Control,
+            proto::PeerMessageKind::Progress => MessageKind::Progress,
+            proto::PeerMessageKind::Commit => MessageKind::Commit,
             proto::PeerMessageKind::Append => MessageKind::Append,
             proto::PeerMessageKind::Snapshot => MessageKind::Snapshot,
             proto::PeerMessageKind::Unspecified => return None,
@@ -143,12 +154,18 @@ impl TryFrom<proto::Envelope> for Envelope {
     }
 }
 
-/// Carries messages to other nodes. It may lose, delay, duplicate and reorder them, but never change one. The receiving
-/// side authenticates the sender and calls [`Node::receive`](super::Node::receive).
+/// Carries messages between nodes, on the engine thread. It may lose, delay, duplicate and reorder them, but never change
+/// one. It authenticates their senders.
 pub trait Transport: Send + 'static {
-    /// Queues messages. Called on the engine thread, so it must not block. A transport with a full queue drops
-    /// messages, appends first, and reports it with [`Node::unreachable`](super::Node::unreachable).
-    fn send(&mut self, to: NodeId, envelope: Envelope);
+    /// Sends or queues messages, and never blocks. Returns `false` if it has dropped some, because it has no connection
+    /// or a full queue.
+    fn send(&mut self, to: NodeId, envelope: Envelope) -> bool;
+
+    /// Lets the engine thread sleep with [`Wakeup::wait`], and passes the messages that have arrived to `receive`.
+    /// Messages that arrive on other threads, such as those of snapshots, go to [`Node::receive`](super::Node::receive).
+    fn wait(&mut self, wakeup: &Wakeup, timeout: Duration, _receive: &mut dyn FnMut(Envelope)) {
+        wakeup.wait(&mut Vec::new(), timeout);
+    }
 }
 
 /// The transport of a hub on one node, which has no peers.
@@ -156,8 +173,9 @@ pub trait Transport: Send + 'static {
 pub struct NoPeers;
 
 impl Transport for NoPeers {
-    fn send(&mut self, to: NodeId, envelope: Envelope) {
+    fn send(&mut self, to: NodeId, envelope: Envelope) -> bool {
         tracing::debug!(to = to.0, count = envelope.messages.len(), "no peers: messages dropped");
+        false
     }
 }
 
@@ -184,6 +202,8 @@ mod tests {
                 message(0, MessageKind::Control),
                 message(1, MessageKind::Append),
                 message(2, MessageKind::Snapshot),
+                message(3, MessageKind::Progress),
+                message(4, MessageKind::Commit),
             ],
         };
         assert_eq!(Envelope::decode(envelope.clone().encode().into()), Some(envelope));

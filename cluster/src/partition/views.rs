@@ -4,7 +4,7 @@ use tokio::sync::oneshot;
 
 use super::error::ReplicaError;
 use super::group::Group;
-use crate::machine::StateMachine;
+use crate::machine::{GroupId, StateMachine};
 use crate::storage::{StateStore, StateView, StorageError};
 
 /// Requests that may wait in one group.
@@ -21,7 +21,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     pub(crate) fn view_at(&mut self, index: u64, reply: ViewReply) -> Result<(), ReplicaError> {
         self.views.push(index, reply);
         if self.stalled.is_none() && self.fetching.is_none() {
-            self.views.on_applied(self.applied.index, &*self.shared.state)?;
+            self.views.on_applied(self.id, self.applied.index, &*self.shared.state)?;
         }
         Ok(())
     }
@@ -49,11 +49,12 @@ impl ViewRequests {
     /// Answers the requests up to `applied`. The state store must contain exactly the entries up to this index.
     pub(crate) fn on_applied(
         &mut self,
+        group: GroupId,
         applied: u64,
         state: &dyn StateStore,
     ) -> Result<(), StorageError> {
         for (index, reply) in self.0.extract_if(.., |(index, _)| *index <= applied) {
-            let view = if index == applied { Ok(state.view()?) } else { Err(applied) };
+            let view = if index == applied { Ok(state.view_of(group)?) } else { Err(applied) };
             // Fails if the requester no longer waits.
             drop(reply.send(view));
         }

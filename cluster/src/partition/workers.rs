@@ -1,7 +1,7 @@
 //! The worker threads of the engine: one writes the log, one flushes the state, one sends and fetches snapshots.
 
 use std::sync::Arc;
-use std::sync::mpsc::{self, SyncSender};
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -9,6 +9,7 @@ use crossbeam_channel::{Receiver, select};
 
 use super::driver::Event;
 use super::error::NodeError;
+use super::handle::EventSender;
 use super::limits::TICK;
 use super::output::{FetchRequest, WriteRequest};
 use super::snapshot::Snapshots;
@@ -45,7 +46,7 @@ pub(super) fn write_log<M: StateMachine>(
     requests: mpsc::Receiver<WriteRequest>,
     log: Arc<dyn LogStore>,
     state: Arc<dyn StateStore>,
-    events: SyncSender<Event<M>>,
+    events: EventSender<M>,
 ) -> Result<(), NodeError> {
     for request in requests {
         let start = Instant::now();
@@ -56,7 +57,7 @@ pub(super) fn write_log<M: StateMachine>(
         };
         let result = flushed.and_then(|()| log.write(&request.write).map_err(NodeError::Log));
         crate::metrics::record_log_write(start.elapsed().as_secs_f64());
-        if events.send(Event::Written(request.token, result)).is_err() {
+        if !events.send(Event::Written(request.token, result)) {
             break;
         }
     }
@@ -68,12 +69,12 @@ pub(super) fn flush_state<M: StateMachine>(
     work: Receiver<FlushJob>,
     log: Arc<dyn LogStore>,
     state: Arc<dyn StateStore>,
-    events: SyncSender<Event<M>>,
+    events: EventSender<M>,
 ) -> Result<(), NodeError> {
     for work in work {
         match work {
             FlushJob::Flush => {
-                if events.send(Event::Flushed(state.flush())).is_err() {
+                if !events.send(Event::Flushed(state.flush())) {
                     break;
                 }
             }
@@ -95,7 +96,7 @@ pub(super) fn run_snapshots<M: StateMachine>(
     mut snapshots: Snapshots,
     commands: Receiver<SnapshotCommand>,
     messages: Receiver<SnapshotMessage>,
-    events: SyncSender<Event<M>>,
+    events: EventSender<M>,
 ) -> Result<(), NodeError> {
     let mut next_tick = Instant::now() + TICK;
     let mut has_backpressure = false;
@@ -122,7 +123,7 @@ pub(super) fn run_snapshots<M: StateMachine>(
         }
         let (out, has_no_room) = snapshots.poll();
         has_backpressure = has_no_room;
-        if !out.is_empty() && events.send(Event::Snapshots(out)).is_err() {
+        if !out.is_empty() && !events.send(Event::Snapshots(out)) {
             return Ok(());
         }
     }

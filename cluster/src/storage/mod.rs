@@ -2,19 +2,25 @@
 //!
 //! A crash may lose the newest writes, but always leaves a prefix of the batches, each of them complete. The engine
 //! replays the Raft log from the applied index that it finds here.
+//!
+//! A node uses a [`SegmentStore`], which keeps events in files, and its other rows in a [`RocksStore`].
 
+mod merge;
 pub mod rocks;
+mod segments;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, ControlFlow};
 
 use parking_lot::Mutex;
 
+use self::merge::{Direction, merge};
 pub use self::rocks::{RocksOptions, RocksStore};
+pub use self::segments::{SegmentOptions, SegmentStore};
 use crate::machine::GroupId;
 
 /// Errors of the state store.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum StorageError {
     /// The storage engine failed.
     #[error("state store: {message}")]
@@ -32,14 +38,21 @@ pub enum StorageError {
     NoLeader(GroupId),
 }
 
-/// The keyspace of a record. Keyspaces differ in compaction and compression.
+impl StorageError {
+    /// Whether the disk is full, so that the same write may succeed later.
+    pub fn is_full(&self) -> bool {
+        matches!(self, Self::Engine { full: true, .. })
+    }
+}
+
+/// The keyspace of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Area {
     /// Small records that are read by key: identities, twins, queues, applied index.
     Records,
-    /// Event rows, written once and deleted by range. A key ends with an 8-byte big-endian number that only increases
-    /// among the keys with the same prefix (a *stream*). This allows a lagging replica to fetch only the rows that it
-    /// lacks.
+    /// Event rows, written once and deleted by range. A key begins with its group, and ends with an 8-byte big-endian
+    /// number that only increases among the keys with the same prefix (a *stream*). This allows a lagging replica to
+    /// fetch only the rows that it lacks. The prefix of one stream must not begin with that of another one.
     Events,
 }
 
@@ -129,7 +142,7 @@ impl DamagedGroups {
     }
 
     /// The groups that were reported since the last call.
-    pub(crate) fn take(&self) -> BTreeSet<GroupId> {
+    pub fn take(&self) -> BTreeSet<GroupId> {
         std::mem::take(&mut *self.0.lock())
     }
 }
@@ -145,6 +158,12 @@ pub trait StateStore: StateView + Sync + 'static {
 
     /// A snapshot of the current state. Keep it only briefly: it keeps deleted rows from being removed from the disk.
     fn view(&self) -> Result<Box<dyn StateView>, StorageError>;
+
+    /// Like [`view`](Self::view), but only the rows of this group may be read. Deleted events of other groups are removed
+    /// from the disk meanwhile.
+    fn view_of(&self, _group: GroupId) -> Result<Box<dyn StateView>, StorageError> {
+        self.view()
+    }
 
     /// Whether the store accepts writes at full speed. `false` is backpressure: flushes lag behind, and the caller
     /// should wait instead of writing. Never blocks.
@@ -198,33 +217,10 @@ impl<'a> StateTx<'a> {
             return Ok(());
         }
         let written = (Bound::Included(from), Bound::Excluded(to));
-        let mut written = self.written.range::<[u8], _>(written).peekable();
-        let mut flow = ControlFlow::Continue(());
-        self.store.scan(Area::Records, from, to, &mut |key, value| {
-            while let Some((new, value)) = written.next_if(|(new, _)| new.as_slice() < key) {
-                if let Some(value) = value {
-                    flow = visit(new, value);
-                }
-                if flow.is_break() {
-                    return flow;
-                }
-            }
-            flow = match written.next_if(|(new, _)| new.as_slice() == key) {
-                Some((_, Some(value))) => visit(key, value),
-                Some((_, None)) => ControlFlow::Continue(()),
-                None => visit(key, value),
-            };
-            flow
-        })?;
-        for (new, value) in written {
-            if flow.is_break() {
-                break;
-            }
-            if let Some(value) = value {
-                flow = visit(new, value);
-            }
-        }
-        Ok(())
+        let written = self.written.range::<[u8], _>(written);
+        let written = written.map(|(key, value)| (key.as_slice(), value.as_deref()));
+        let scan_stored = |visit: Visit<'_>| self.store.scan(Area::Records, from, to, visit);
+        merge(written, scan_stored, Direction::Forward, visit)
     }
 
     /// Puts a record.

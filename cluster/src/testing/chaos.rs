@@ -164,6 +164,10 @@ impl<W: Workload> Chaos<W> {
                 let log = sim.rng.random_bool(0.7);
                 let state = sim.rng.random_bool(0.5);
                 sim.set_full(node, log, state);
+                if sim.rng.random_bool(0.5) {
+                    let bytes = sim.rng.random_range(0..4_000);
+                    sim.limit_events(node, bytes);
+                }
             }
             16 => others.iter().for_each(|node| sim.set_full(*node, false, false)),
             17 => {

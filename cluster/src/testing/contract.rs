@@ -128,6 +128,11 @@ pub fn log_store(open: &mut dyn FnMut() -> Box<dyn LogStore>) {
     assert_eq!(terms(open().as_ref(), TWO), [(1, 9)]);
 }
 
+/// The key of an event row in the only stream of a group.
+pub fn event_key(group: u32, number: u64) -> Vec<u8> {
+    [&group.to_be_bytes()[..], &number.to_be_bytes()].concat()
+}
+
 fn put(area: Area, key: &[u8], value: &[u8]) -> Change {
     Change::Put(area, key.to_vec(), value.to_vec())
 }
@@ -155,9 +160,10 @@ fn collect_keys(keys: &mut Vec<Vec<u8>>) -> impl FnMut(&[u8], &[u8]) -> ControlF
 /// When a rule is broken.
 pub fn state_store(store: &dyn StateStore) {
     // The areas are separate keyspaces, and a batch is applied in order.
+    let event = event_key(1, 1);
     let batch = [
         put(Area::Records, b"a", b"1"),
-        put(Area::Events, b"a", b"2"),
+        put(Area::Events, &event, b"2"),
         put(Area::Records, b"b", b"3"),
         Change::Delete(Area::Records, b"b".to_vec()),
         Change::Delete(Area::Records, b"c".to_vec()),
@@ -167,11 +173,12 @@ pub fn state_store(store: &dyn StateStore) {
     ];
     store.write(&batch).expect("write");
     assert_eq!(get(store, Area::Records, b"a").as_deref(), Some(&b"1"[..]));
-    assert_eq!(get(store, Area::Events, b"a").as_deref(), Some(&b"2"[..]));
+    assert_eq!(get(store, Area::Events, &event).as_deref(), Some(&b"2"[..]));
     assert_eq!(get(store, Area::Records, b"b"), None);
     assert_eq!(get(store, Area::Records, b"c").as_deref(), Some(&b"4"[..]));
     assert_eq!(get(store, Area::Records, b"d").as_deref(), Some(&b""[..]));
     assert_eq!(get(store, Area::Events, b"c"), None);
+    assert_eq!(get(store, Area::Records, &event), None);
     assert_eq!(keys(store, Area::Records, b"", b"z"), [&b""[..], b"a", b"c", b"d"]);
 
     // Ranges are half open; an empty or reversed one has no rows and deletes none.
@@ -198,22 +205,22 @@ pub fn state_store(store: &dyn StateStore) {
     // A range deletion removes flushed rows, but not rows that are written after it.
     for round in 0_u8..3 {
         let rows: Vec<_> =
-            (0_u8..100).map(|row| put(Area::Events, &[9, row], &[round; 1000])).collect();
+            (0..100).map(|row| put(Area::Events, &event_key(9, row), &[round; 1000])).collect();
         store.write(&rows).expect("rows");
         store.flush().expect("flush");
         let drop_and_put = [
-            Change::DeleteRange(Area::Events, vec![9, 10], vec![9, 90]),
-            put(Area::Events, &[9, 50], &[round]),
+            Change::DeleteRange(Area::Events, event_key(9, 10), event_key(9, 90)),
+            put(Area::Events, &event_key(9, 50), &[round]),
         ];
         store.write(&drop_and_put).expect("drop");
         store.flush().expect("flush");
-        let left = keys(store, Area::Events, &[9], &[10]);
+        let left = keys(store, Area::Events, &event_key(9, 0), &event_key(10, 0));
         assert_eq!(left.len(), 21);
-        assert_eq!(get(store, Area::Events, &[9, 50]), Some(vec![round]));
-        assert_eq!(get(store, Area::Events, &[9, 10]), None);
-        assert!(get(store, Area::Events, &[9, 90]).is_some());
+        assert_eq!(get(store, Area::Events, &event_key(9, 50)), Some(vec![round]));
+        assert_eq!(get(store, Area::Events, &event_key(9, 10)), None);
+        assert!(get(store, Area::Events, &event_key(9, 90)).is_some());
     }
-    assert_eq!(get(store, Area::Events, b"a").as_deref(), Some(&b"2"[..]));
+    assert_eq!(get(store, Area::Events, &event).as_deref(), Some(&b"2"[..]));
 }
 
 fn get(store: &dyn StateStore, area: Area, key: &[u8]) -> Option<Vec<u8>> {
@@ -235,42 +242,61 @@ pub fn state_store_model(store: &dyn StateStore, seed: u64, batches: usize) {
             store.flush().expect("flush");
         }
         if rng.random_bool(0.05) || step + 1 == batches {
-            let prefix = [rng.random_range(0..4)];
+            let prefix = rng.random_range(0..4_u32).to_be_bytes();
             for prefix in [&prefix[..], &[]] {
                 let same = digest(store, prefix).expect("digest")
                     == digest(&model, prefix).expect("digest");
                 assert!(same, "seed {seed}: rows differ after batch {step}");
             }
-            let from = random_key(&mut rng);
-            let to = prefix_end(&random_key(&mut rng));
             for area in [Area::Records, Area::Events] {
+                let from = random_bound(area, &mut rng);
+                let to = prefix_end(&random_bound(area, &mut rng));
                 assert_eq!(keys(store, area, &from, &to), keys(&model, area, &from, &to));
             }
         }
     }
 }
 
-/// A short key, so that batches often change the same keys.
-fn random_key(rng: &mut StdRng) -> Vec<u8> {
-    let length = rng.random_range(1..4);
-    (0..length).map(|_| rng.random_range(0..5)).collect()
+/// A key of a small keyspace, so that batches often change the same keys. Each of three groups has two streams.
+fn random_key(area: Area, rng: &mut StdRng) -> Vec<u8> {
+    let mut key = rng.random_range(0..3_u32).to_be_bytes().to_vec();
+    match area {
+        Area::Records => key.extend((0..rng.random_range(0..3)).map(|_| rng.random_range(0..5_u8))),
+        Area::Events => {
+            key.push(rng.random_range(0..2));
+            key.extend(rng.random_range(0..40_u64).to_be_bytes());
+        }
+    }
+    key
+}
+
+/// An end of a range, which may be shorter or longer than a key.
+fn random_bound(area: Area, rng: &mut StdRng) -> Vec<u8> {
+    let mut key = random_key(area, rng);
+    if rng.random_bool(0.3) {
+        key.resize(rng.random_range(3..15), 0);
+    }
+    key
 }
 
 /// A few changes over a small keyspace.
 pub fn random_batch(rng: &mut StdRng) -> Vec<Change> {
-    let count = rng.random_range(1..12);
-    (0..count).map(|_| random_change(rng)).collect()
+    let count = rng.random_range(1..6);
+    (0..count).flat_map(|_| random_changes(rng)).collect()
 }
 
-fn random_change(rng: &mut StdRng) -> Change {
+fn random_changes(rng: &mut StdRng) -> Vec<Change> {
     let area = if rng.random_bool(0.5) { Area::Records } else { Area::Events };
-    let key = random_key(rng);
-    match rng.random_range(0..10) {
-        0..6 => {
-            let value = vec![rng.random(); rng.random_range(0..600)];
-            Change::Put(area, key, value)
-        }
-        6..9 => Change::Delete(area, key),
-        _ => Change::DeleteRange(area, key, random_key(rng)),
+    let mut key = random_key(area, rng);
+    match rng.random_range(0..20) {
+        // Rows with increasing keys share a segment.
+        0..15 => (0..rng.random_range(1..6))
+            .map(|_| {
+                key.last_mut().into_iter().for_each(|last| *last += rng.random_range(1..3));
+                Change::Put(area, key.clone(), vec![rng.random(); rng.random_range(0..400)])
+            })
+            .collect(),
+        15..18 => vec![Change::Delete(area, key)],
+        _ => vec![Change::DeleteRange(area, random_bound(area, rng), random_bound(area, rng))],
     }
 }

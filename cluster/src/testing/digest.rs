@@ -3,10 +3,10 @@
 use std::ops::ControlFlow;
 
 pub use crate::storage::prefix_end;
-use crate::storage::{Area, StateStore, StorageError};
+use crate::storage::{Area, StateView, StorageError};
 
 /// Hash (64-bit FNV-1a, lengths included) of every row of both areas whose key starts with `prefix`.
-pub fn digest(store: &dyn StateStore, prefix: &[u8]) -> Result<u64, StorageError> {
+pub fn digest(store: &dyn StateView, prefix: &[u8]) -> Result<u64, StorageError> {
     let mut hash = 0xcbf2_9ce4_8422_2325;
     for (mark, area) in [(b"r", Area::Records), (b"e", Area::Events)] {
         feed(&mut hash, mark);

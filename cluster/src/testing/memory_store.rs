@@ -4,7 +4,7 @@
 //! * [`MemoryStore::crash`] keeps the flushed batches and a random prefix of the others.
 //! * [`MemoryStore::set_full`] makes writes and flushes fail as a full disk does.
 //! * [`MemoryStore::set_backpressure`] asks writers to wait, as RocksDB does while flushes lag behind.
-//! * [`MemoryStore::damage`] makes the rows of a prefix unreadable.
+//! * [`MemoryStore::damage`] makes the records of a prefix unreadable.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -30,6 +30,7 @@ struct State {
     /// Batches since the last flush.
     pending: Vec<Vec<Change>>,
     full: bool,
+    fails_flushes: bool,
     has_backpressure: bool,
     damaged: Option<Vec<u8>>,
 }
@@ -102,6 +103,7 @@ impl MemoryStore {
         pending[..kept].iter().for_each(|changes| state.flushed.apply(changes));
         state.live = state.flushed.clone();
         state.full = false;
+        state.fails_flushes = false;
     }
 
     /// An independent copy of the flushed state.
@@ -116,20 +118,25 @@ impl MemoryStore {
         self.0.write().full = full;
     }
 
+    /// Makes flushes fail until the next crash.
+    pub fn fail_flushes(&self) {
+        self.0.write().fails_flushes = true;
+    }
+
     /// Switches backpressure on or off; see [`StateStore::has_room`].
     pub fn set_backpressure(&self, has_backpressure: bool) {
         self.0.write().has_backpressure = has_backpressure;
     }
 
-    /// Makes reads of keys with this prefix fail, until the keys are deleted by range.
+    /// Makes reads of records with this prefix fail, until they are deleted by range.
     pub fn damage(&self, prefix: &[u8]) {
         self.0.write().damaged = Some(prefix.to_vec());
     }
 }
 
 impl State {
-    fn check_readable(&self, from: &[u8], to: &[u8]) -> Result<(), StorageError> {
-        match &self.damaged {
+    fn check_readable(&self, area: Area, from: &[u8], to: &[u8]) -> Result<(), StorageError> {
+        match self.damaged.as_ref().filter(|_| area == Area::Records) {
             Some(prefix) if from < prefix_end(prefix).as_slice() && prefix.as_slice() < to => {
                 Err(StorageError::Damaged("block checksum does not match".into()))
             }
@@ -148,7 +155,7 @@ impl State {
 impl StateView for MemoryStore {
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let state = self.0.read_recursive();
-        self.1.check(key, state.check_readable(key, &[key, &[0]].concat()))?;
+        self.1.check(key, state.check_readable(area, key, &[key, &[0]].concat()))?;
         Ok(state.live.area(area).get(key).cloned())
     }
 
@@ -161,7 +168,7 @@ impl StateView for MemoryStore {
     ) -> Result<(), StorageError> {
         // Recursive, so that a visitor may read the store.
         let state = self.0.read_recursive();
-        self.1.check(from, state.check_readable(from, to))?;
+        self.1.check(from, state.check_readable(area, from, to))?;
         let mut rows = range(state.live.area(area), from, to);
         while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
         Ok(())
@@ -175,7 +182,7 @@ impl StateView for MemoryStore {
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
         let state = self.0.read_recursive();
-        self.1.check(from, state.check_readable(from, to))?;
+        self.1.check(from, state.check_readable(area, from, to))?;
         let mut rows = range(state.live.area(area), from, to).rev();
         while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
         Ok(())
@@ -199,6 +206,9 @@ impl StateStore for MemoryStore {
     fn flush(&self) -> Result<(), StorageError> {
         let mut state = self.0.write();
         state.check_room()?;
+        if state.fails_flushes {
+            return Err(StorageError::Engine { message: "the flush fails".into(), full: false });
+        }
         let pending = std::mem::take(&mut state.pending);
         pending.iter().for_each(|changes| state.flushed.apply(changes));
         Ok(())

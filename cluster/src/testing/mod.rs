@@ -11,6 +11,7 @@ pub mod log_model;
 pub mod memory_store;
 pub mod network;
 mod placement;
+pub mod segment_model;
 pub mod sim;
 mod sim_answers;
 mod sim_control;

@@ -270,7 +270,7 @@ impl<W: Workload> Sim<W> {
             SimEvent::Written(node, request) => self.finish_write(node, request)?,
             SimEvent::Flushed(node, early) => {
                 let node_state = &mut self.nodes[node];
-                let result = early.unwrap_or_else(|| node_state.store.flush());
+                let result = early.unwrap_or_else(|| node_state.store().flush());
                 if let Some(engine) = node_state.engine.as_mut() {
                     engine.on_flushed(result);
                 }
@@ -319,6 +319,7 @@ impl<W: Workload> Sim<W> {
         if let (Some(engine), Some(snapshots)) = (state.engine.as_mut(), state.snapshots.as_mut()) {
             engine.tick(passed.max(1) as u32);
             snapshots.tick();
+            state.store().maintain();
         }
         self.schedule(self.nodes[node].tick, node, SimEvent::Tick(node));
         self.schedule_poll(node);
@@ -327,9 +328,10 @@ impl<W: Workload> Sim<W> {
 
     fn finish_write(&mut self, node: usize, request: WriteRequest) -> Result<(), String> {
         let state = &mut self.nodes[node];
+        let is_refused = request.flush_state_first && state.store().flush().is_err();
         let (Some(engine), Some(log)) = (state.engine.as_mut(), &state.log) else { return Ok(()) };
         state.writing = None;
-        if request.flush_state_first && state.store.flush().is_err() {
+        if is_refused {
             engine.on_write_refused(request.token);
             return Ok(());
         }
@@ -349,6 +351,10 @@ impl<W: Workload> Sim<W> {
     fn poll(&mut self, node: usize) -> Result<(), String> {
         loop {
             let id = self.nodes[node].id;
+            // The thread of the store runs at any time.
+            if self.rng.random_bool(0.2) {
+                self.nodes[node].store().maintain();
+            }
             let Some(engine) = self.nodes[node].engine.as_mut() else { return Ok(()) };
             let out = engine.poll().map_err(|error| format!("node {}: {error}", id.0))?;
             let more = out.more;

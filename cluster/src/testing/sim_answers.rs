@@ -52,7 +52,7 @@ impl<W: Workload> Sim<W> {
             let delay = self.rng.random_range(100..50_000.max(self.nodes[node].write_delay_max));
             // A flush covers at least the earlier writes, and may cover later ones.
             let is_early = self.rng.random_bool(0.5);
-            let early = is_early.then(|| self.nodes[node].store.flush());
+            let early = is_early.then(|| self.nodes[node].store().flush());
             self.schedule(delay, node, SimEvent::Flushed(node, early));
         }
         if !out.compact.is_empty() {
@@ -193,7 +193,7 @@ impl<W: Workload> Sim<W> {
         let acknowledged = self.acknowledged.get(&group).map_or(&[][..], Vec::as_slice);
         let node = &self.nodes[node];
         self.workload
-            .check(group, &node.store, &acknowledged[..count])
+            .check(group, node.store(), &acknowledged[..count])
             .map_err(|error| format!("group {} on node {}: {error}", group.0, node.id.0))
     }
 
@@ -219,7 +219,7 @@ impl<W: Workload> Sim<W> {
             if status.fetching || !self.checkers.check_applied(replica, group, status.applied)? {
                 continue;
             }
-            let digest = match super::digest(&self.nodes[node].store, &group.0.to_be_bytes()) {
+            let digest = match super::digest(self.nodes[node].store(), &group.0.to_be_bytes()) {
                 Ok(digest) => digest,
                 // A test has damaged this store on purpose, so there is no state to compare.
                 Err(_) if self.nodes[node].is_damaged => continue,

@@ -51,6 +51,7 @@ impl<W: Workload> Sim<W> {
                 sim.status(node, group).is_some_and(|status| status.leadership.leading)
             })
         })?;
+        self.nodes[node_index(node)].store().flush().map_err(|error| error.to_string())?;
         self.crash(node, CrashKind::Kill);
         self.nodes[node_index(node)].config.orphaned.clear();
         if is_recovered { Ok(()) } else { Err("the node does not lead all groups".into()) }
@@ -210,19 +211,26 @@ impl<W: Workload> Sim<W> {
         self.schedule(1, node_index(to), SimEvent::Deliver { to: node_index(to), envelope });
     }
 
-    /// Makes the state of a group unreadable on one node.
+    /// Makes the records of a group unreadable on one node.
     pub fn damage_state(&mut self, node: NodeId, group: GroupId) {
         let node = &mut self.nodes[node_index(node)];
         node.is_damaged = true;
-        node.store.damage(&group.0.to_be_bytes());
+        // Rows in memory cannot be damaged.
+        node.checkpoint();
+        node.records.damage(&group.0.to_be_bytes());
     }
 
-    /// Makes the events of a group unreadable on one node, and nothing else.
+    /// Changes the last bit of each segment file of a group on one node.
     pub fn damage_events(&mut self, node: NodeId, group: GroupId) {
         let node = &mut self.nodes[node_index(node)];
         node.is_damaged = true;
-        // The number of an event has eight bytes, most of them zero.
-        node.store.damage(&[&group.0.to_be_bytes()[..], &[0; 6]].concat());
+        node.checkpoint();
+        let names = node.events.list().unwrap_or_default();
+        for name in names.iter().filter(|name| name.starts_with(&format!("{group}-"))) {
+            let mut bytes = node.events.contents(name).unwrap_or_default();
+            bytes.last_mut().into_iter().for_each(|last| *last ^= 1);
+            node.events.set_contents(name, bytes);
+        }
     }
 
     /// Changes one bit in the log of a dead node.
@@ -245,7 +253,20 @@ impl<W: Workload> Sim<W> {
     pub fn set_full(&mut self, node: NodeId, log: bool, state: bool) {
         let node = &self.nodes[node_index(node)];
         node.disk.set_capacity(log.then(|| node.disk.used()));
-        node.store.set_full(state);
+        node.events.set_capacity(None);
+        node.records.set_full(state);
+        node.checkpoint();
+    }
+
+    /// Leaves a node this many further bytes for segment files, until the next call of [`set_full`](Self::set_full).
+    pub fn limit_events(&mut self, node: NodeId, bytes: u64) {
+        let events = &self.nodes[node_index(node)].events;
+        events.set_capacity(Some(events.used() + bytes));
+    }
+
+    /// Bytes of a node's segment files.
+    pub fn event_bytes(&self, node: NodeId) -> u64 {
+        self.nodes[node_index(node)].events.used()
     }
 
     /// Tells a running node whether its disk space is low.
@@ -262,7 +283,7 @@ impl<W: Workload> Sim<W> {
 
     /// Switches the backpressure of a node's state store on or off.
     pub fn set_backpressure(&mut self, node: NodeId, is_on: bool) {
-        self.nodes[node_index(node)].store.set_backpressure(is_on);
+        self.nodes[node_index(node)].records.set_backpressure(is_on);
     }
 
     /// Sets the longest duration of a node's log writes, in microseconds.
@@ -290,9 +311,9 @@ impl<W: Workload> Sim<W> {
         self.nodes[node_index(node)].is_up()
     }
 
-    /// The state of a node.
+    /// The state of a running node.
     pub fn store(&self, node: NodeId) -> &dyn StateStore {
-        &self.nodes[node_index(node)].store
+        self.nodes[node_index(node)].store()
     }
 
     /// Numbers of the acknowledged commands of a group, in the order of acknowledgement.

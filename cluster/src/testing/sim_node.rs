@@ -1,17 +1,18 @@
-//! One node of a simulated cluster: the real engine and log, on a simulated disk.
+//! One node of a simulated cluster: the real engine, log and segment files, on simulated disks.
 
 use std::sync::Arc;
 
 use rand::Rng;
 use rand::rngs::StdRng;
 
+use super::segment_model::small_options;
 use super::{MemoryStore, SimDisk};
 use crate::log::{LogError, LogOptions, LogStore, SegmentLog};
 use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::partition::{
     Defect, Engine, EngineConfig, NodeError, SnapshotConfig, Snapshots, WriteRequest,
 };
-use crate::storage::{StateStore, StorageError};
+use crate::storage::{SegmentStore, StateStore, StorageError};
 
 /// Usual longest log write, in microseconds.
 const WRITE_DELAY_MAX: u64 = 2_000;
@@ -28,15 +29,19 @@ pub enum CrashKind {
 /// The data directory of a node at an earlier time.
 pub struct DiskCopy {
     disk: SimDisk,
-    store: MemoryStore,
+    events: SimDisk,
+    records: MemoryStore,
     config: EngineConfig,
 }
 
 /// A node, running or dead.
 pub struct SimNode<M: StateMachine> {
     pub(super) id: NodeId,
+    /// The directories of the log and of the segment files.
     pub(super) disk: SimDisk,
-    pub(super) store: MemoryStore,
+    pub(super) events: SimDisk,
+    pub(super) records: MemoryStore,
+    store: Option<Arc<SegmentStore>>,
     pub(super) engine: Option<Engine<M, u64, u64>>,
     pub(super) snapshots: Option<Snapshots>,
     pub(super) log: Option<Arc<SegmentLog>>,
@@ -67,7 +72,9 @@ impl<M: StateMachine> SimNode<M> {
         Self {
             id: config.node,
             disk: SimDisk::new(rng.random()),
-            store: MemoryStore::new(),
+            events: SimDisk::new(rng.random()),
+            records: MemoryStore::new(),
+            store: None,
             engine: None,
             snapshots: None,
             log: None,
@@ -113,7 +120,11 @@ impl<M: StateMachine> SimNode<M> {
             LogOptions { segment_bytes: 16 << 10, rewrite_after: 4, ..LogOptions::default() };
         let log = Arc::new(SegmentLog::open(Arc::new(self.disk.clone()), options)?);
         let shared: Arc<dyn LogStore> = log.clone();
-        let state: Arc<dyn StateStore> = Arc::new(self.store.clone());
+        let options = small_options(self.config.defects);
+        let records = Arc::new(self.records.clone());
+        let store = SegmentStore::open(records, Arc::new(self.events.clone()), options);
+        let store = Arc::new(store.map_err(NodeError::Storage)?);
+        let state: Arc<dyn StateStore> = store.clone();
         let machines = groups.map(|group| (group, machine(group))).collect();
         let config = EngineConfig { run: seed, ..self.config.clone() };
         let chunk_bytes = self.snapshot_bytes;
@@ -122,10 +133,21 @@ impl<M: StateMachine> SimNode<M> {
         self.engine = Some(Engine::open(config, shared, Arc::clone(&state), machines)?);
         self.snapshots = Some(Snapshots::new(state, snapshots));
         self.log = Some(log);
+        self.store = Some(store);
         Ok(())
     }
 
-    /// Crashes the node. A log write in flight may be complete, torn or not started.
+    /// The state of a running node.
+    pub(super) fn store(&self) -> &SegmentStore {
+        self.store.as_ref().expect("the node runs")
+    }
+
+    /// Lets a running node notice that its disk has changed.
+    pub(super) fn checkpoint(&self) {
+        self.store.iter().for_each(|store| drop(store.checkpoint()));
+    }
+
+    /// Crashes the node. A log write or a checkpoint in flight may be complete, torn or not started.
     pub(super) fn crash(&mut self, kind: CrashKind, rng: &mut StdRng) {
         if let (Some(request), Some(log)) = (self.writing.take(), &self.log) {
             match rng.random_range(0..3) {
@@ -135,13 +157,19 @@ impl<M: StateMachine> SimNode<M> {
                     let _ = log.write(&request.write);
                 }
                 _ => {
-                    let flushed = !request.flush_state_first || self.store.flush().is_ok();
+                    let flushed = !request.flush_state_first || self.store().flush().is_ok();
                     if flushed {
                         let _ = log.write(&request.write);
                     }
                 }
             }
         }
+        if kind == CrashKind::PowerCut && rng.random_bool(0.3) {
+            // The power fails during a checkpoint.
+            self.events.fail_syncs_after(rng.random_range(0..3), 1);
+            self.checkpoint();
+        }
+        self.store = None;
         self.engine = None;
         self.snapshots = None;
         self.log = None;
@@ -153,27 +181,40 @@ impl<M: StateMachine> SimNode<M> {
             CrashKind::Kill => self.disk.kill(),
             CrashKind::PowerCut => {
                 self.disk.crash(rng.random());
-                self.store.crash(rng.random());
+                self.events.crash(rng.random());
             }
         }
+        // RocksDB loses its memtables in both cases.
+        self.records.crash(rng.random());
     }
 
     /// A copy of the disk.
     pub(super) fn copy_disk(&self) -> DiskCopy {
-        DiskCopy { disk: self.disk.fork(), store: self.store.fork(), config: self.config.clone() }
+        DiskCopy {
+            disk: self.disk.fork(),
+            events: self.events.fork(),
+            records: self.records.fork(),
+            config: self.config.clone(),
+        }
     }
 
     /// Rolls the disk of a crashed node back to a copy.
     pub(super) fn roll_back(&mut self, copy: DiskCopy) {
         // All its replicas will fail.
         self.is_damaged = true;
-        (self.disk, self.store, self.config) = (copy.disk, copy.store, copy.config);
+        DiskCopy {
+            disk: self.disk,
+            events: self.events,
+            records: self.records,
+            config: self.config,
+        } = copy;
     }
 
     /// Replaces the disk of a dead node by an empty one.
     pub(super) fn lose_disk(&mut self, rng: &mut StdRng) {
         self.disk = SimDisk::new(rng.random());
-        self.store = MemoryStore::new();
+        self.events = SimDisk::new(rng.random());
+        self.records = MemoryStore::new();
         self.config.incarnation += 1;
         if !self.config.defects.has(Defect::TrustNewDisk) {
             self.config.founders = None;

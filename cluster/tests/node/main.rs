@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ironhub_cluster::log::{FileDisk, LogOptions, SegmentLog};
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig, PartitionHandle, ProposeError};
-use ironhub_cluster::storage::{RocksOptions, RocksStore, StateStore};
+use ironhub_cluster::storage::{
+    RocksOptions, RocksStore, SegmentOptions, SegmentStore, StateStore,
+};
 use ironhub_cluster::testing::event_log::EventLog;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{GroupId, NodeId};
@@ -37,11 +39,14 @@ impl Drop for Directory {
     }
 }
 
-fn start(path: &Path) -> (Node<EventLog>, Arc<RocksStore>) {
+fn start(path: &Path) -> (Node<EventLog>, Arc<SegmentStore>) {
     let disk = FileDisk::open(path.join("log")).unwrap();
     let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
     let log = SegmentLog::open(Arc::new(disk), options).unwrap();
-    let store = Arc::new(RocksStore::open(path.join("state"), RocksOptions::default()).unwrap());
+    let records = Arc::new(RocksStore::open(path.join("state"), RocksOptions::default()).unwrap());
+    let events = Arc::new(FileDisk::open(path.join("events")).unwrap());
+    let store = SegmentStore::open(records, events, SegmentOptions::default()).unwrap();
+    let store = Arc::new(store.start_thread().unwrap());
     let machines =
         (0..GROUPS).map(|group| (GroupId(group), EventLog::new(Default::default()))).collect();
     let config = NodeConfig::single(NodeId(1));

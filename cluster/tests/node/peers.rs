@@ -2,15 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, Weak, mpsc};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use ironhub_cluster::log::{LogOptions, SegmentLog};
-use ironhub_cluster::partition::limits::{APPEND_BYTES_MAX, PEER_INBOX_BYTES_MAX};
+use ironhub_cluster::partition::limits::APPEND_BYTES_MAX;
 use ironhub_cluster::partition::{
-    Defect, Defects, Envelope, MemberChange, MessageKind, Node, NodeConfig, PeerMessage, Sender,
-    Transport,
+    Defect, Defects, Envelope, MemberChange, MessageKind, Node, NodeConfig, Transport,
 };
 use ironhub_cluster::testing::event_log::EventLog;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
@@ -35,20 +33,21 @@ struct Network {
 struct Wire(Network);
 
 impl Transport for Wire {
-    fn send(&mut self, to: NodeId, envelope: Envelope) {
+    fn send(&mut self, to: NodeId, envelope: Envelope) -> bool {
         let appends = envelope.messages.iter().filter(|m| m.kind == MessageKind::Append);
         let largest = appends.map(|message| message.payload.len()).max().unwrap_or(0);
         self.0.largest_append.fetch_max(largest, Ordering::Relaxed);
         let node = {
             let links = self.0.links.lock().unwrap();
             if links.silent.contains(&to) || links.silent.contains(&envelope.sender.node) {
-                return;
+                return true;
             }
             links.nodes.get(&to).and_then(Weak::upgrade)
         };
         if let Some(node) = node {
             node.receive(Envelope::decode(envelope.encode().into()).unwrap());
         }
+        true
     }
 }
 
@@ -207,45 +206,4 @@ fn replica_is_added_to_a_new_node_and_removed_again() {
         assert!(start.elapsed() < PATIENCE, "the rows of the removed replica are not deleted");
         std::thread::sleep(Duration::from_millis(10));
     }
-}
-
-/// Blocks the engine thread at its first message.
-struct Stuck(mpsc::Sender<()>, mpsc::Receiver<()>);
-
-impl Transport for Stuck {
-    fn send(&mut self, _: NodeId, _: Envelope) {
-        let _ = self.0.send(());
-        let _ = self.1.recv();
-    }
-}
-
-#[test]
-fn inbox_of_a_blocked_node_is_bounded() {
-    let log = SegmentLog::open(Arc::new(SimDisk::new(1)), LogOptions::default()).unwrap();
-    let founders = (1..=3).map(NodeId).collect();
-    let config = NodeConfig::new(NodeId(1), Some(founders));
-    let (is_stuck, stuck) = mpsc::channel();
-    let (release, released) = mpsc::channel();
-    let machines = vec![(GROUP, machine())];
-    let wire = Stuck(is_stuck, released);
-    let state = Arc::new(MemoryStore::new());
-    let node = Node::start(config, Arc::new(log), state, machines, wire).unwrap();
-    stuck.recv_timeout(PATIENCE).unwrap();
-    let payload = Bytes::from(vec![0; 1 << 20]);
-    let receive = |kind, payload: &Bytes| {
-        let sender = Sender {
-            hub: Default::default(),
-            node: NodeId(2),
-            incarnation: 0,
-            report: Default::default(),
-            log: Default::default(),
-        };
-        let messages = vec![PeerMessage { group: GROUP, kind, payload: payload.clone() }];
-        node.receive(Envelope { sender, messages })
-    };
-    let dropped: usize = (0..100).map(|_| receive(MessageKind::Append, &payload)).sum();
-    assert_eq!(dropped, 100 - (PEER_INBOX_BYTES_MAX >> 20));
-    assert_eq!(receive(MessageKind::Control, &Bytes::from_static(b"x")), 0, "votes still pass");
-    drop(release);
-    node.stop();
 }

@@ -1,6 +1,7 @@
 //! Damaged data stops single replicas, but never prevents the start of a node.
 
 use ironhub_cluster::GroupId;
+use ironhub_cluster::testing::digest;
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
@@ -88,6 +89,27 @@ fn leader_that_cannot_send_a_snapshot_hands_over_and_is_replaced() {
     assert_ne!(sim.leader(GROUP), Some(damaged));
     replace(&mut sim);
     assert_ne!(sim.status(damaged, GROUP).unwrap().replica, replica);
+}
+
+#[test]
+fn snapshot_replaces_damaged_events_of_its_receiver() {
+    let options =
+        SimOptions { flush_bytes: 1 << 10, log_bytes_kept: 1 << 10, ..Default::default() };
+    let mut sim = cluster(4, options);
+    acknowledge(&mut sim, 20);
+    let node = followers(&sim)[0];
+    sim.run_for(10 * SECOND).unwrap();
+    sim.crash(node, CrashKind::Kill);
+    sim.damage_events(node, GROUP);
+    // Stays below the number of events that a cleanup keeps.
+    acknowledge(&mut sim, 50);
+    sim.run_for(10 * SECOND).unwrap();
+    sim.restart(node).unwrap();
+    await_catch_up(&mut sim, &[node]);
+    assert!(sim.snapshots > 0);
+    let [expected, found] = [sim.leader(GROUP).unwrap(), node]
+        .map(|node| digest(sim.store(node), &GROUP.0.to_be_bytes()).unwrap());
+    assert_eq!(found, expected);
 }
 
 /// Flips one bit anywhere in the log. This affects no replica or some replicas, but the node always starts.

@@ -339,6 +339,23 @@ fn membership_change_that_is_not_durable_is_noticed() {
 }
 
 #[test]
+fn announced_commit_of_entries_that_differ_is_noticed() {
+    assert_noticed(Defect::AnnounceUnmatched, 40, random_faults, STATES_DIFFER);
+}
+
+// `tests/storage/segments.rs` has all defects of segment files. These two show that the cluster has the files, too.
+
+#[test]
+fn applied_index_before_the_sync_of_segments_is_noticed() {
+    assert_noticed(Defect::RecordsBeforeSegments, 20, power_cuts_of_a_slow_node, "segment file");
+}
+
+#[test]
+fn segment_file_without_a_durable_name_is_noticed() {
+    assert_noticed(Defect::ForgetSegmentNames, 20, power_cuts_of_a_slow_node, "segment file");
+}
+
+#[test]
 fn trusted_old_disk_is_noticed() {
     assert_noticed(Defect::TrustOldDisk, 40, random_faults, "was acknowledged");
 }

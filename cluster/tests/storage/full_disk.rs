@@ -14,6 +14,9 @@ use ironhub_cluster::log::{
 use ironhub_cluster::storage::{
     Area, Change, RocksOptions, RocksStore, StateStore, StateView, StorageError,
 };
+use ironhub_cluster::testing::contract::event_key;
+
+use crate::rocks::open_segments;
 
 /// Longest wait until RocksDB notices the free space. It checks every 5 seconds.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
@@ -83,11 +86,17 @@ fn log_on_a_full_disk_refuses_writes_until_space_is_freed() {
 
 #[test]
 fn state_on_a_full_disk_refuses_and_recovers_without_a_restart() {
+    // The first fills the disk with segment files, the second with tables of RocksDB.
+    [Area::Events, Area::Records].into_iter().for_each(fill_and_free);
+}
+
+fn fill_and_free(area: Area) {
     let Some(mount) = Mount::new("state", 48) else { return };
     std::fs::write(mount.0.join("ballast"), vec![1; 24 << 20]).expect("ballast");
     let path = mount.0.join("state");
     let options = RocksOptions { memtable_bytes: 2 << 20, ..RocksOptions::default() };
-    let store = RocksStore::open(&path, options).expect("store");
+    let open = || open_segments(&mount.0, RocksStore::open(&path, options).expect("store"));
+    let store = open();
     let write = |row: u64| {
         // RocksDB recovers only after it has tried each waiting flush once more, a second each.
         while !store.has_room() {
@@ -96,8 +105,8 @@ fn state_on_a_full_disk_refuses_and_recovers_without_a_restart() {
         let value: Vec<u8> = (0..20_000_u64).map(|at| (at * row).to_le_bytes()[1]).collect();
         let key = row.to_be_bytes().to_vec();
         store.write(&[
-            Change::Put(Area::Records, b"last".to_vec(), key.clone()),
-            Change::Put(Area::Events, key, value),
+            Change::Put(Area::Records, b"last".to_vec(), key),
+            Change::Put(area, event_key(1, row), value),
         ])
     };
     let full = |result: Result<(), StorageError>| match result {
@@ -109,7 +118,6 @@ fn state_on_a_full_disk_refuses_and_recovers_without_a_restart() {
     assert!(full(store.flush()));
     let last = store.get(Area::Records, b"last").expect("reads go on");
     assert_eq!(last, Some((refused - 1).to_be_bytes().to_vec()));
-    assert!(store.background_errors() > 0);
 
     std::fs::remove_file(mount.0.join("ballast")).expect("free room");
     let begun = Instant::now();
@@ -119,8 +127,8 @@ fn state_on_a_full_disk_refuses_and_recovers_without_a_restart() {
     }
     store.flush().expect("flush");
     drop(store);
-    let store = RocksStore::open(&path, options).expect("store");
+    let store = open();
     for row in 1..=refused {
-        assert!(store.get(Area::Events, &row.to_be_bytes()).expect("get").is_some(), "{row}");
+        assert!(store.get(area, &event_key(1, row)).expect("get").is_some(), "{row}");
     }
 }

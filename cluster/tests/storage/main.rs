@@ -8,4 +8,5 @@ mod log;
 mod log_damage;
 mod log_end;
 mod rocks;
+mod segments;
 mod state_store;

@@ -1,12 +1,15 @@
-//! RocksDB under load, after snapshots and with damaged files.
+//! RocksDB under load and with damaged files.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ironhub_cluster::log::FileDisk;
 use ironhub_cluster::storage::{
-    Area, Change, RocksOptions, RocksStore, StateStore, StateView, StorageError,
+    Area, Change, RocksOptions, RocksStore, SegmentOptions, SegmentStore, StateStore, StateView,
+    StorageError,
 };
 
 pub struct Directory(pub PathBuf);
@@ -20,13 +23,24 @@ impl Directory {
     }
 
     pub fn open(&self) -> RocksStore {
-        let options = RocksOptions {
-            memtable_bytes: 1 << 20,
-            events_file_bytes: 256 << 10,
-            ..RocksOptions::default()
-        };
+        let options = RocksOptions { memtable_bytes: 1 << 20, ..RocksOptions::default() };
         RocksStore::open(self.0.join("state"), options).unwrap()
     }
+
+    /// The whole store of a node, with its thread. Its buffers are so small that it flushes by itself.
+    pub fn open_all(&self) -> SegmentStore {
+        open_segments(&self.0, self.open())
+    }
+}
+
+pub fn open_segments(path: &Path, records: RocksStore) -> SegmentStore {
+    let options = SegmentOptions {
+        buffer_bytes: 256 << 10,
+        segment_bytes: 1 << 20,
+        ..SegmentOptions::default()
+    };
+    let disk = Arc::new(FileDisk::open(path.join("events")).unwrap());
+    SegmentStore::open(Arc::new(records), disk, options).unwrap().start_thread().unwrap()
 }
 
 impl Drop for Directory {
@@ -52,7 +66,7 @@ fn rows(group: u32, numbers: std::ops::Range<u64>, bytes: usize) -> Vec<Change> 
     numbers.map(|number| row(group, number, bytes)).collect()
 }
 
-fn count(store: &RocksStore, group: u32) -> Result<usize, StorageError> {
+fn count(store: &dyn StateView, group: u32) -> Result<usize, StorageError> {
     let from = group.to_be_bytes();
     let to = (group + 1).to_be_bytes();
     let mut count = 0;
@@ -66,7 +80,7 @@ fn count(store: &RocksStore, group: u32) -> Result<usize, StorageError> {
 #[test]
 fn new_rows_of_a_deleted_range_survive_the_next_flush() {
     let directory = Directory::new("refilled");
-    let store = directory.open();
+    let store = directory.open_all();
     for round in 0..8 {
         store.write(&rows(1, round * 64..(round + 1) * 64, 16 << 10)).unwrap();
         store.flush().unwrap();
@@ -77,11 +91,6 @@ fn new_rows_of_a_deleted_range_survive_the_next_flush() {
     let mut changes = vec![Change::DeleteRange(Area::Events, from, to)];
     changes.extend(rows(1, 0..640, 16 << 10));
     store.write(&changes).unwrap();
-    // RocksDB moves the new rows to a lower level meanwhile.
-    for number in 0..20 {
-        store.write(&[row(2, number, 256 << 10)]).unwrap();
-        std::thread::sleep(Duration::from_millis(50));
-    }
     store.flush().unwrap();
     assert_eq!(count(&store, 1).unwrap(), 640);
 }

@@ -1,50 +1,23 @@
-//! Contract tests of the state stores, and the state that a killed process leaves in RocksDB.
+//! Contract tests of the state stores, and the state that a killed process leaves on disk.
 
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use ironhub_cluster::storage::{Area, Change, RocksOptions, RocksStore, StateStore, StorageError};
+use ironhub_cluster::storage::{Area, Change, StateStore, StorageError};
+use ironhub_cluster::testing::contract::event_key;
 use ironhub_cluster::testing::{MemoryStore, contract};
 
-/// Small memtables, so that flushes happen by themselves.
-const SMALL: RocksOptions = RocksOptions {
-    cache_bytes: 1 << 20,
-    memtable_bytes: 256 << 10,
-    open_files_max: 64,
-    background_jobs: 2,
-    events_file_bytes: 256 << 10,
-};
+use crate::rocks::Directory;
+
 /// Environment variable with the path of the store. It is set only in the process that is killed.
 const VICTIM: &str = "IRONHUB_TEST_VICTIM_STORE";
-
-struct Directory(PathBuf);
-
-impl Directory {
-    fn new(name: &str) -> Directory {
-        let path =
-            std::env::temp_dir().join(format!("ironhub-state-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&path);
-        std::fs::create_dir_all(&path).unwrap();
-        Directory(path)
-    }
-
-    fn open(&self) -> RocksStore {
-        RocksStore::open(&self.0, SMALL).unwrap()
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 #[test]
 fn every_store_keeps_the_contract() {
     contract::state_store(&MemoryStore::new());
     let directory = Directory::new("contract");
     contract::state_store(&directory.open());
+    contract::state_store(&Directory::new("contract-segments").open_all());
 }
 
 #[test]
@@ -52,7 +25,7 @@ fn random_batches_leave_the_same_rows_in_every_store() {
     for seed in 0..4 {
         contract::state_store_model(&MemoryStore::new(), seed, 200);
         let directory = Directory::new(&format!("model-{seed}"));
-        contract::state_store_model(&directory.open(), seed, 1500);
+        contract::state_store_model(&directory.open_all(), seed, 1500);
     }
 }
 
@@ -88,11 +61,10 @@ fn write_batch(store: &dyn StateStore, batch: u64) {
     let mut changes = vec![
         Change::Put(Area::Records, b"last".to_vec(), key.clone()),
         Change::Put(Area::Records, [&b"r"[..], &key].concat(), vec![7; 200]),
-        Change::Put(Area::Events, key, vec![batch as u8; 700]),
+        Change::Put(Area::Events, event_key(1, batch), vec![batch as u8; 700]),
     ];
     if batch % 500 == 499 {
-        let to = (batch - 100).to_be_bytes().to_vec();
-        changes.push(Change::DeleteRange(Area::Events, 0_u64.to_be_bytes().to_vec(), to));
+        changes.push(Change::DeleteRange(Area::Events, event_key(1, 0), event_key(1, batch - 100)));
     }
     store.write(&changes).unwrap();
 }
@@ -123,7 +95,8 @@ fn batches(store: &dyn StateStore) -> u64 {
 #[test]
 fn victim() {
     let Some(path) = std::env::var_os(VICTIM) else { return };
-    let store = RocksStore::open(Path::new(&path), SMALL).unwrap();
+    let directory = Directory(path.into());
+    let store = directory.open_all();
     let first = batches(&store);
     for batch in first.. {
         write_batch(&store, batch);
@@ -152,7 +125,7 @@ fn killed_process_leaves_a_prefix_of_whole_batches() {
         let flushed = flushed.take(2 + round).last().unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
-        let left = batches(&directory.open());
+        let left = batches(&directory.open_all());
         assert!(left >= flushed, "flushed {flushed}, left {left}");
     }
 }

@@ -90,7 +90,7 @@ pub(super) struct WireEnd {
 }
 
 impl Transport for WireEnd {
-    fn send(&mut self, to: NodeId, envelope: Envelope) {
+    fn send(&mut self, to: NodeId, envelope: Envelope) -> bool {
         let node = {
             let faults = self.wires.0.borrow();
             let is_cut = [self.node, to].iter().any(|node| faults.without_raft.contains(&node.0));
@@ -99,6 +99,7 @@ impl Transport for WireEnd {
         if let Some(node) = node {
             node.receive(envelope);
         }
+        true
     }
 }
 

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use ironhub_api::session::CloseReason;
+use ironhub_cluster::partition::Urgency;
 use ironhub_domain::HubError;
 use ironhub_domain::device::Presence as PresenceRecord;
 use ironhub_domain::ids::ModuleId;
@@ -27,6 +28,10 @@ use crate::leader::context::{EventContext, UnsavedActivity};
 const FLUSH_CONNECTED: Duration = Duration::from_secs(60);
 /// The same without a session. The actor stays in memory longer than this.
 const FLUSH_ALONE: Duration = Duration::from_secs(1);
+
+/// A message that follows the previous one within this time may come from a client that waits for each reply. It is the
+/// longest wait for a batch, and some time for the write and the client.
+const QUICK_SENDER_MS: u64 = 6;
 
 /// The reason for the disconnect of a session whose node is gone.
 const NODE_STOPPED: &str = "nodeStopped";
@@ -80,6 +85,16 @@ impl Presence {
                 let record = load_record(identities, module).unwrap_or_default();
                 (record.last_activity, record.connection_updated)
             }
+        }
+    }
+
+    /// Whether the next message may wait for a batch. For a client that waits for each reply, that would limit the rate.
+    pub(super) fn rate_urgency(&self, module: Option<&ModuleId>) -> Urgency {
+        let last = self.0.get(module).map(|presence| presence.last_activity);
+        if last.is_some_and(|last| now().0.abs_diff(last.0) <= QUICK_SENDER_MS) {
+            Urgency::Urgent
+        } else {
+            Urgency::MayWait
         }
     }
 

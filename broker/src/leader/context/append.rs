@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ironhub_cluster::partition::Urgency;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{
     AuthMethod, AuthScope, AuthType, D2cMessage, HubEvent, MessageSource, Origin,
@@ -62,6 +63,7 @@ impl PartitionContext {
         origin: &Origin,
         messages: &[D2cMessage],
         admission: Option<Admission>,
+        urgency: Urgency,
         done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
         let count = messages.len() as u64;
@@ -70,7 +72,7 @@ impl PartitionContext {
         let now = clock::now();
         let commands = self.route(origin, messages, now);
         let watched = self.facts().taps.copy_telemetry(origin, messages, now, &self.facts().routes);
-        self.propose_all(commands, move |result| {
+        self.propose_all(commands, urgency, move |result| {
             if let Some(watched) = watched {
                 watched.record(&result);
             }
@@ -91,19 +93,20 @@ impl PartitionContext {
     fn propose_all(
         &self,
         commands: Vec<Bytes>,
+        urgency: Urgency,
         done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
         let mut commands = commands.into_iter();
         match (commands.next(), commands.len()) {
             (None, _) => done(Ok(())),
-            (Some(only), 0) => {
-                self.partition().propose(only, move |result| done(discard_outcome(result)))
-            }
+            (Some(only), 0) => self
+                .partition()
+                .propose_with(urgency, only, move |result| done(discard_outcome(result))),
             (Some(first), more) => {
                 let waiting = Arc::new(Mutex::new((more + 1, Ok(()), Some(done))));
                 for command in std::iter::once(first).chain(commands) {
                     let waiting = waiting.clone();
-                    self.partition().propose(command, move |result| {
+                    self.partition().propose_with(urgency, command, move |result| {
                         let mut waiting = waiting.lock();
                         waiting.0 -= 1;
                         if waiting.1.is_ok() {
@@ -126,7 +129,7 @@ impl PartitionContext {
         event: EventContext,
         done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
-        self.append(&event.origin, &[event.message], None, done);
+        self.append(&event.origin, &[event.message], None, Urgency::Urgent, done);
     }
 
     /// Stores the event about the status of a job in all logs to which it is routed. Returns when the event is durable.

@@ -39,7 +39,7 @@ use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
 const RESTORING: &str = "restoring";
 const RESTORED: &str = "restored";
 /// A directory with one of these contains a hub.
-const DATA: [&str; 4] = [NODE_FILE, "log", "state", "blobs"];
+const DATA: [&str; 5] = [NODE_FILE, "log", "state", "events", "blobs"];
 /// Entries of a data directory that are neither [`DATA`] nor shared files.
 const TEMPORARY: [&str; 2] = ["transfers", "listeners.json"];
 /// Interval between checks whether the state store has flushed enough.

@@ -22,7 +22,7 @@ use crate::node::keys::shared_files::{JOIN_TOKEN, OLD_JOIN_TOKEN};
 
 pub(crate) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
-const FORMAT: u32 = 4;
+const FORMAT: u32 = 5;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Implements `ironhub cluster recover`: continues with the data of this node when a majority of the replicas is lost for good. The
 //! node must not run.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
 use ironhub_cluster::storage::StateStore;
-use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 
 use super::identity::NodeFile;
@@ -38,7 +39,8 @@ pub async fn recover(
     } else {
         partitions.to_vec()
     };
-    let mut copies = Copies { node_file, log, store, partitions };
+    let damaged = store.damaged_groups().take();
+    let mut copies = Copies { node_file, log, store, partitions, damaged };
     if let Some(unknown) =
         copies.partitions.iter().find(|partition| !partition.exists(copies.node_file.partitions))
     {
@@ -73,6 +75,8 @@ struct Copies {
     log: Arc<dyn LogStore>,
     store: Arc<dyn StateStore>,
     partitions: Vec<PartitionId>,
+    /// The groups whose segment files were not complete when the store was opened.
+    damaged: BTreeSet<GroupId>,
 }
 
 impl Copies {
@@ -107,6 +111,10 @@ impl Copies {
             let mut failure = failure(&partition.status());
             if carry_out && failure.is_none() {
                 failure = partition.led().await.err().map(|error| error.to_string());
+            }
+            if failure.is_none() && self.damaged.contains(&name.group()) {
+                failure =
+                    Some("this copy lacks events: files in the folder events are damaged".into());
             }
             let events = watermarks.subscribe(name, Stream::BUILT_IN);
             let last_event = events.map(|log| log.borrow().last_enqueued).filter(|time| time.0 > 0);

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use anyhow::Context;
 use ironhub_cluster::log::{Disk, FileDisk, LogOptions, LogStore, SegmentLog};
 use ironhub_cluster::partition::limits;
-use ironhub_cluster::storage::{RocksOptions, RocksStore, StateStore};
+use ironhub_cluster::storage::{
+    RocksOptions, RocksStore, SegmentOptions, SegmentStore, StateStore, StorageError,
+};
 
 use crate::config::Config;
 use crate::hub::guard;
@@ -40,12 +42,12 @@ type Stores = (Arc<dyn LogStore>, Arc<dyn StateStore>);
 
 /// Opens the data of a node that does not run.
 pub(crate) fn open(dir: &Path) -> anyhow::Result<Stores> {
-    open_with(dir, open_disk(dir)?, limits::LOG_BYTES_KEPT)
+    open_with(dir, open_disk(&dir.join("log"))?, limits::LOG_BYTES_KEPT)
 }
 
 /// Opens the data of this node, also on a full disk.
 pub(crate) fn open_for_node(config: &Config) -> anyhow::Result<Stores> {
-    let disk = open_disk(&config.data_dir)?;
+    let disk = open_disk(&config.data_dir.join("log"))?;
     // A new directory has none.
     let _ = disk.delete(BALLAST);
     let stores = open_with(&config.data_dir, disk.clone(), log_bytes(config)?)?;
@@ -56,9 +58,8 @@ pub(crate) fn open_for_node(config: &Config) -> anyhow::Result<Stores> {
     Ok(stores)
 }
 
-fn open_disk(dir: &Path) -> anyhow::Result<Arc<FileDisk>> {
-    let path = dir.join("log");
-    Ok(Arc::new(FileDisk::open(&path).with_context(|| format!("opening {}", path.display()))?))
+fn open_disk(path: &Path) -> anyhow::Result<Arc<FileDisk>> {
+    Ok(Arc::new(FileDisk::open(path).with_context(|| format!("opening {}", path.display()))?))
 }
 
 fn open_with(dir: &Path, disk: Arc<FileDisk>, log_bytes: u64) -> anyhow::Result<Stores> {
@@ -68,18 +69,38 @@ fn open_with(dir: &Path, disk: Arc<FileDisk>, log_bytes: u64) -> anyhow::Result<
     let options = LogOptions { is_only_copy, ..log_options(space, log_bytes) };
     let log =
         SegmentLog::open(disk, options).map_err(|error| anyhow::anyhow!("the log: {error}"))?;
-    let mut store = open_state(dir, space)?;
-    // The start needs these records before the replicas run. A database that has noticed damage is rebuilt when it is opened.
-    if SharedFiles::load(&store).is_err() || stored_membership(&store).is_err() {
-        drop(store);
-        store = open_state(dir, space)?;
-    }
-    Ok((Arc::new(log), Arc::new(store)))
+    let events = open_disk(&dir.join("events"))?;
+    let open_state = || open_state(dir, space, Arc::clone(&events));
+    // The start needs some records before the replicas run. A database that has noticed damage is rebuilt when it is opened.
+    let store = match open_state() {
+        Ok(store) if SharedFiles::load(&store).is_ok() && stored_membership(&store).is_ok() => {
+            Ok(store)
+        }
+        damaged @ (Ok(_) | Err(StorageError::Damaged(_))) => {
+            drop(damaged);
+            open_state()
+        }
+        failed => failed,
+    };
+    let store = store.map_err(|error| anyhow::anyhow!("the state store: {error}"))?;
+    Ok((Arc::new(log), Arc::new(store.start_thread().context("starting a thread")?)))
 }
 
-fn open_state(dir: &Path, space: guard::Space) -> anyhow::Result<RocksStore> {
-    RocksStore::open(dir.join("state"), rocks_options(space))
-        .map_err(|error| anyhow::anyhow!("the state store: {error}"))
+/// Reduces buffers and files on small disks. One flush must fit into the disk reserve that the guard keeps free.
+fn open_state(
+    dir: &Path,
+    space: guard::Space,
+    events: Arc<FileDisk>,
+) -> Result<SegmentStore, StorageError> {
+    const LEAST: u64 = 4 << 20;
+    let part = (space.size / 64).max(LEAST);
+    let memory = usize::try_from(part).unwrap_or(usize::MAX);
+    let mut rocks = RocksOptions::default();
+    rocks.memtable_bytes = rocks.memtable_bytes.min(memory);
+    let mut segments = SegmentOptions::default();
+    segments.buffer_bytes = segments.buffer_bytes.min(memory / 2);
+    segments.segment_bytes = segments.segment_bytes.min(part);
+    SegmentStore::open(Arc::new(RocksStore::open(dir.join("state"), rocks)?), events, segments)
 }
 
 /// Reduces the segment size on small disks and for short logs, because the log is deleted in whole segments.
@@ -87,18 +108,6 @@ fn log_options(space: guard::Space, log_bytes: u64) -> LogOptions {
     let default = LogOptions::default();
     LogOptions {
         segment_bytes: default.segment_bytes.min(space.size / 64).min(log_bytes / 16),
-        ..default
-    }
-}
-
-/// Reduces memtables and files on small disks. One flush must fit into the disk reserve that the guard keeps free.
-fn rocks_options(space: guard::Space) -> RocksOptions {
-    const LEAST: u64 = 4 << 20;
-    let part = (space.size / 64).max(LEAST);
-    let default = RocksOptions::default();
-    RocksOptions {
-        memtable_bytes: default.memtable_bytes.min(usize::try_from(part).unwrap_or(usize::MAX)),
-        events_file_bytes: default.events_file_bytes.min(part),
         ..default
     }
 }

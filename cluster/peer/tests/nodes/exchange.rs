@@ -1,4 +1,3 @@
-use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -15,7 +14,13 @@ use crate::proxy::Proxy;
 fn three_nodes_exchange_messages_of_every_kind_and_size() {
     let hub = TestHub::new();
     let nodes = [1, 2, 3].map(|node| hub.start(node));
-    let kinds = [MessageKind::Control, MessageKind::Append, MessageKind::Snapshot];
+    let kinds = [
+        MessageKind::Control,
+        MessageKind::Progress,
+        MessageKind::Commit,
+        MessageKind::Append,
+        MessageKind::Snapshot,
+    ];
     for from in &nodes {
         for to in &nodes {
             if from.identity.node == to.identity.node {
@@ -55,10 +60,9 @@ fn messages_to_nodes_without_a_connection_are_reported() {
     let one = hub.start(1);
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     hub.admit(2, 1, nobody);
-    one.send(2, MessageKind::Append, "lost");
-    one.send(3, MessageKind::Append, "not a member");
-    let expected = BTreeMap::from([(NodeId(2), 1), (NodeId(3), 1)]);
-    assert_eq!(*one.engine.unreachable.lock(), expected);
+    for kind in [MessageKind::Control, MessageKind::Append, MessageKind::Snapshot] {
+        assert!(!one.send(2, kind, "lost") && !one.send(3, kind, "not a member"), "{kind:?}");
+    }
 }
 
 #[test]
@@ -98,16 +102,57 @@ fn a_peer_that_stops_reading_costs_bounded_memory_and_is_disconnected() {
     proxy.stalled.store(true, Ordering::Relaxed);
     let payload = Bytes::from(vec![0; 1 << 20]);
     // The queue takes 64 MiB, and the sockets some more.
-    for _ in 0..200 {
-        one.send(2, MessageKind::Append, payload.clone());
-    }
-    assert!(one.engine.unreachable.lock().get(&NodeId(2)).is_some_and(|count| *count > 100));
+    let dropped = (0..200).filter(|_| !one.send(2, MessageKind::Append, payload.clone())).count();
+    assert!(dropped > 100, "{dropped}");
     eventually("the hanging node is disconnected", || {
         one.engine.disconnected.lock().contains_key(&NodeId(2))
     });
     proxy.stalled.store(false, Ordering::Relaxed);
     two.engine.received.lock().clear();
     one.reaches(&two);
+}
+
+/// The entries would need a minute. An order of arrival shows this without a clock.
+#[test]
+fn small_messages_do_not_wait_behind_entries() {
+    let hub = TestHub::new();
+    let one = hub.start(1);
+    let two = hub.start(2);
+    let proxy = Proxy::start(two.address());
+    hub.admit(2, 1, proxy.address);
+    let has_arrived = |payload: &[u8]| {
+        two.engine.received.lock().iter().any(|(_, message)| message.payload == payload)
+    };
+    eventually("entries arrive through the proxy", || {
+        one.send(2, MessageKind::Append, "hello");
+        proxy.connections.load(Ordering::Relaxed) >= 3 && has_arrived(b"hello")
+    });
+    proxy.is_slow.store(true, Ordering::Relaxed);
+    let entry = Bytes::from(vec![0; 4 << 20]);
+    assert!((0..14).all(|_| one.send(2, MessageKind::Append, entry.clone())));
+    assert!(one.send(2, MessageKind::Append, "last entry"));
+    for kind in [MessageKind::Control, MessageKind::Progress, MessageKind::Commit] {
+        assert!(one.send(2, kind, vec![kind as u8]));
+        eventually("the message arrives", || has_arrived(&[kind as u8]));
+    }
+    assert!(!has_arrived(b"last entry"));
+    proxy.is_slow.store(false, Ordering::Relaxed);
+    eventually("the entries arrive", || has_arrived(b"last entry"));
+}
+
+#[test]
+fn connections_are_opened_on_demand_and_used_in_both_directions() {
+    let hub = TestHub::new();
+    let nodes = [1, 2].map(|node| hub.start(node));
+    let proxies = nodes.each_ref().map(|node| Proxy::start(node.address()));
+    hub.admit(1, 1, proxies[0].address);
+    hub.admit(2, 1, proxies[1].address);
+    let count = || proxies.each_ref().map(|proxy| proxy.connections.load(Ordering::Relaxed));
+    eventually("each node connects for calls", || count() == [1, 1]);
+    nodes[0].reaches(&nodes[1]);
+    eventually("the first node opens both connections", || count() == [1, 3]);
+    nodes[1].reaches(&nodes[0]);
+    eventually("the second node needs none of its own", || count() == [1, 3]);
 }
 
 #[test]

@@ -2,18 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ironhub_cluster::partition::limits::TICK;
 use ironhub_cluster::partition::{
-    Envelope, HubId, MessageKind, NodeReport, PeerMessage, Sender, Transport,
+    Envelope, HubId, MessageKind, NodeReport, PeerMessage, Sender, Transport, Wakeup,
 };
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_peer::join::{Grant, JoinRequest, JoinToken, Refusal};
 use ironhub_peer::{
-    Authority, ClusterPort, Engine, Handler, Identity, Member, Members, PortConfig, Secrets,
+    Authority, ClusterPort, Engine, Handler, Identity, Member, Members, PeerTransport, PortConfig,
+    Secrets,
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -131,7 +133,32 @@ impl TestHub {
         let port = ClusterPort::start(listener, config, Arc::clone(&handler) as _).unwrap();
         let engine = Arc::new(Recorder::default());
         port.attach(&engine);
-        TestNode { identity, port, engine, handler }
+        let (outgoing, queued) = mpsc::channel();
+        let wakeup = Arc::new(Wakeup::new().unwrap());
+        let thread = (port.transport(), Arc::clone(&engine), Arc::clone(&wakeup));
+        std::thread::spawn(move || run_engine(thread.0, &thread.1, &thread.2, &queued));
+        TestNode { identity, port, engine, handler, outgoing, wakeup }
+    }
+}
+
+/// An envelope for a node, and the receiver of the result.
+type Outgoing = (NodeId, Envelope, mpsc::Sender<bool>);
+
+/// Uses the transport like the engine thread, until the node is dropped.
+fn run_engine(
+    mut transport: PeerTransport,
+    engine: &Recorder,
+    wakeup: &Wakeup,
+    queued: &mpsc::Receiver<Outgoing>,
+) {
+    loop {
+        match queued.try_recv() {
+            Ok((to, envelope, result)) => result.send(transport.send(to, envelope)).unwrap(),
+            Err(mpsc::TryRecvError::Empty) => {
+                transport.wait(wakeup, TICK, &mut |envelope| engine.receive(envelope));
+            }
+            Err(mpsc::TryRecvError::Disconnected) => return,
+        }
     }
 }
 
@@ -140,6 +167,8 @@ pub struct TestNode {
     pub port: ClusterPort,
     pub engine: Arc<Recorder>,
     pub handler: Arc<TestHandler>,
+    outgoing: mpsc::Sender<Outgoing>,
+    wakeup: Arc<Wakeup>,
 }
 
 impl TestNode {
@@ -147,13 +176,18 @@ impl TestNode {
         self.port.address()
     }
 
-    pub fn send(&self, to: u64, kind: MessageKind, payload: impl Into<Bytes>) {
+    /// Returns `false` if the transport has dropped the message.
+    pub fn send(&self, to: u64, kind: MessageKind, payload: impl Into<Bytes>) -> bool {
         let Identity { hub, node, incarnation, .. } = self.identity;
         let message = PeerMessage { group: GroupId(1), kind, payload: payload.into() };
         let report = NodeReport::default();
         let log = Default::default();
         let sender = Sender { hub, node, incarnation, report, log };
-        self.port.transport().send(NodeId(to), Envelope { sender, messages: vec![message] });
+        let envelope = Envelope { sender, messages: vec![message] };
+        let (reply, result) = mpsc::channel();
+        self.outgoing.send((NodeId(to), envelope, reply)).unwrap();
+        self.wakeup.notify();
+        result.recv().unwrap()
     }
 
     pub fn connected_to(&self, other: u64) {
@@ -176,7 +210,6 @@ impl TestNode {
 #[derive(Default)]
 pub struct Recorder {
     pub received: Mutex<Vec<(NodeId, PeerMessage)>>,
-    pub unreachable: Mutex<BTreeMap<NodeId, u32>>,
     pub disconnected: Mutex<BTreeMap<NodeId, u32>>,
 }
 
@@ -184,10 +217,6 @@ impl Engine for Recorder {
     fn receive(&self, envelope: Envelope) {
         let node = envelope.sender.node;
         self.received.lock().extend(envelope.messages.into_iter().map(|message| (node, message)));
-    }
-
-    fn on_unreachable(&self, node: NodeId) {
-        *self.unreachable.lock().entry(node).or_default() += 1;
     }
 
     fn on_disconnected(&self, node: NodeId) {

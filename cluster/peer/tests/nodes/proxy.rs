@@ -1,43 +1,55 @@
-//! A TCP proxy that can stop reading.
+//! A TCP proxy that can stop reading, or read slowly.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
+#[derive(Clone)]
 pub struct Proxy {
     pub address: SocketAddr,
     /// While set, the proxy reads nothing.
     pub stalled: Arc<AtomicBool>,
+    /// While set, each connection carries about 1 MB per second.
+    pub is_slow: Arc<AtomicBool>,
+    /// The number of open connections.
+    pub connections: Arc<AtomicUsize>,
 }
 
 impl Proxy {
     pub fn start(target: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let stalled = Arc::new(AtomicBool::new(false));
-        let flag = Arc::clone(&stalled);
+        let (stalled, is_slow, connections) = Default::default();
+        let proxy = Self { address, stalled, is_slow, connections };
+        let shared = proxy.clone();
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let Ok(server) = TcpStream::connect(target) else { continue };
-                let from_client = client.try_clone().unwrap();
-                let from_server = server.try_clone().unwrap();
-                for (from, to) in [(from_client, server), (from_server, client)] {
-                    let flag = Arc::clone(&flag);
-                    thread::spawn(move || copy(from, to, &flag));
-                }
+                let proxy = shared.clone();
+                thread::spawn(move || {
+                    proxy.connections.fetch_add(1, Ordering::Relaxed);
+                    thread::scope(|scope| {
+                        scope.spawn(|| copy(&client, &server, &proxy));
+                        copy(&server, &client, &proxy);
+                    });
+                    proxy.connections.fetch_sub(1, Ordering::Relaxed);
+                });
             }
         });
-        Self { address, stalled }
+        proxy
     }
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, stalled: &AtomicBool) {
+fn copy(mut from: &TcpStream, mut to: &TcpStream, proxy: &Proxy) {
     let mut buffer = vec![0; 64 << 10];
     loop {
-        while stalled.load(Ordering::Relaxed) {
+        if proxy.is_slow.load(Ordering::Relaxed) {
+            thread::sleep(Duration::from_millis(60));
+        }
+        while proxy.stalled.load(Ordering::Relaxed) {
             thread::sleep(Duration::from_millis(5));
         }
         match from.read(&mut buffer) {

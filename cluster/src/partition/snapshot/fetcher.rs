@@ -13,7 +13,7 @@ use super::super::limits::{SNAPSHOT_REPLY_TICKS_MAX, SNAPSHOT_REQUESTS_MAX};
 use super::super::output::{FetchRequest, FetchResult};
 use super::super::record::Applied;
 use super::streams::{Range, stream_ends};
-use super::{AREAS, SnapshotConfig, SnapshotOutput, is_full, message, store_failure};
+use super::{AREAS, SnapshotConfig, SnapshotOutput, message, store_failure};
 use crate::machine::{GroupId, NodeId};
 use crate::storage::{Area, Change, StateStore, StorageError, key_range};
 
@@ -42,6 +42,10 @@ struct Fetch {
     before: Applied,
     /// Whether rows have been replaced already.
     is_partial: bool,
+    /// Whether local events were damaged, so that all events are fetched.
+    has_found_damage: bool,
+    /// Whether rows were written since then. Further damage is not in the events, and a fetch cannot repair it.
+    has_replaced_damage: bool,
     /// A reply that is not written yet, for example because the state store applies backpressure.
     reply: Option<proto::SnapshotReply>,
 }
@@ -169,6 +173,8 @@ impl Fetcher {
             requests: 0,
             before,
             is_partial,
+            has_found_damage: false,
+            has_replaced_damage: false,
             reply: None,
         })
     }
@@ -183,12 +189,25 @@ impl Fetcher {
             Phase::StateFrom(_, position) => (true, Some(position.clone())),
         };
         let streams = match next {
-            None => stream_ends(fetch.request.group, &*self.state.view()?)?,
+            None => self.list_stream_ends(fetch)?,
             Some(_) => Vec::new(),
         };
         let transfer = fetch.transfer;
         let step = fetch.step;
         Ok(proto::SnapshotRequest { transfer, step, consistent, next, streams })
+    }
+
+    /// A replica with damaged events lists no streams, so the first reply deletes them all.
+    fn list_stream_ends(&self, fetch: &mut Fetch) -> Result<Vec<proto::StreamEnd>, StorageError> {
+        let group = fetch.request.group;
+        match stream_ends(group, &*self.state.view_of(group)?) {
+            Err(error @ StorageError::Damaged(_)) if !fetch.has_replaced_damage => {
+                tracing::error!(partition = %group, %error, "fetching all events");
+                fetch.has_found_damage = true;
+                Ok(Vec::new())
+            }
+            listed => listed,
+        }
     }
 
     /// Writes a reply. Returns the result if the fetch has ended.
@@ -232,7 +251,7 @@ impl Fetcher {
                 fetch.requests = 0;
             }
             // The same reply is written again after the next tick.
-            Err(error) if is_full(&error) => fetch.reply = Some(reply),
+            Err(error) if error.is_full() => fetch.reply = Some(reply),
             Err(error) => return Some(store_failure(error)),
         }
         None
@@ -278,6 +297,7 @@ impl Fetcher {
             );
             self.state.write(&changes)?;
             fetch.is_partial = true;
+            fetch.has_replaced_damage = fetch.has_found_damage;
         }
         Ok(step)
     }
@@ -288,26 +308,23 @@ impl Fetcher {
         group: GroupId,
         kept: &[proto::KeyRange],
     ) -> Result<Vec<Range>, StorageError> {
-        let (mut from, end) = key_range(group);
+        let (start, end) = key_range(group);
+        let starts = std::iter::once(start).chain(kept.iter().map(|range| range.to.to_vec()));
+        let ends = kept.iter().map(|range| range.from.to_vec()).chain([end]);
         let mut surplus = Vec::new();
-        for range in kept {
-            surplus.push((from, range.from.to_vec()));
-            from = range.to.to_vec();
-        }
-        surplus.push((from, end));
-        let mut failure = Ok(());
-        surplus.retain(|(from, to)| {
+        for (from, to) in starts.zip(ends) {
             let mut has_rows = false;
-            let scanned = self.state.scan(Area::Events, from, to, &mut |_, _| {
+            let scanned = self.state.scan(Area::Events, &from, &to, &mut |_, _| {
                 has_rows = true;
                 ControlFlow::Break(())
             });
-            if failure.is_ok() {
-                failure = scanned;
+            match scanned {
+                Ok(()) if !has_rows => {}
+                Ok(()) | Err(StorageError::Damaged(_)) => surplus.push((from, to)),
+                Err(error) => return Err(error),
             }
-            has_rows
-        });
-        failure.map(|()| surplus)
+        }
+        Ok(surplus)
     }
 }
 

@@ -166,11 +166,6 @@ fn message(group: GroupId, message: proto::SnapshotMessage) -> PeerMessage {
     PeerMessage { group, kind: MessageKind::Snapshot, payload: message.encode_to_vec().into() }
 }
 
-/// Whether a failed write may succeed later.
-fn is_full(error: &StorageError) -> bool {
-    matches!(error, StorageError::Engine { full: true, .. })
-}
-
 fn store_failure(error: StorageError) -> FetchResult {
     FetchResult::Failed(NodeError::Storage(error))
 }

@@ -63,7 +63,7 @@ impl Source {
         let proto::SnapshotRequest { transfer: number, step, consistent, next, streams } = request;
         let mut reply = proto::SnapshotReply { transfer: number, step, ..Default::default() };
         if !consistent {
-            let view = state.view()?;
+            let view = state.view_of(group)?;
             match load_complete_state(group, &*view)? {
                 Some(applied) => {
                     reply.index = applied.index;
@@ -101,7 +101,7 @@ impl Source {
                     reply.set_refusal(proto::SnapshotRefusal::Busy);
                     return Ok((reply, None));
                 }
-                let view = state.view()?;
+                let view = state.view_of(group)?;
                 let Some(applied) = load_complete_state(group, &*view)? else {
                     reply.set_refusal(proto::SnapshotRefusal::NoReplica);
                     return Ok((reply, None));
@@ -128,7 +128,7 @@ impl Source {
         let transfer = &mut self.transfers[place];
         transfer.used_at = ticks;
         if self.config.defects.has(Defect::MixedSnapshot) {
-            transfer.view = state.view()?;
+            transfer.view = state.view_of(group)?;
         }
         reply.index = transfer.applied.index;
         reply.term = transfer.applied.term;

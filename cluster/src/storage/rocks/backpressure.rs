@@ -85,7 +85,7 @@ impl Backpressure {
 }
 
 /// Errors of background flushes and compactions since the start.
-pub(super) fn count_errors(db: &DB) -> u64 {
+fn count_errors(db: &DB) -> u64 {
     db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or(0)
 }
 

@@ -1,13 +1,8 @@
-//! [`StateStore`] on RocksDB, without a write-ahead log of its own.
+//! [`StateStore`] on RocksDB, without a write-ahead log of its own. It is the record store of a
+//! [`SegmentStore`](super::SegmentStore), which uses [`Area::Events`] for the index of its files.
 //!
-//! **After a crash.** Batches go to a [`buffer`] and to memtables only. All column families are flushed together (`atomic_flush`), each
-//! flush up to one point of the write order, so the disk always has a prefix of whole batches over both areas.
-//!
-//! **Deleted event ranges.** A `DeleteRange` over events is a tombstone, which is as durable as any other change.
-//! [`RocksStore::flush`] frees the space once the tombstone is on disk: it unlinks files that are completely inside the
-//! range, instead of compacting them. Compaction of events is paused from before that flush until after the unlinking,
-//! so the tombstone stays above every older file and no deleted row can reappear. A range that gets new rows is not
-//! unlinked ([`ranges`]).
+//! **After a crash.** Batches go to memtables only. All column families are flushed together (`atomic_flush`), each flush
+//! up to one point of the write order, so the disk always has a prefix of whole batches over both areas.
 //!
 //! **A full disk.** If a flush fails on a full disk, RocksDB sets a background error: writes and flushes fail with
 //! `full: true`, reads continue, and memtables keep their rows. RocksDB then checks the free space every 5 seconds. As
@@ -21,9 +16,7 @@
 //! **Damaged files.** See [`salvage`].
 
 mod backpressure;
-mod buffer;
 mod error;
-mod ranges;
 mod read;
 mod salvage;
 #[cfg(test)]
@@ -32,21 +25,17 @@ mod tuning;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use rocksdb::{Cache, ColumnFamilyDescriptor, DB, FlushOptions, WriteBatch, WriteOptions};
 
 use self::backpressure::Backpressure;
-use self::buffer::WriteBuffer;
 use self::error::{engine_error, open_error};
-use self::ranges::{DeletedRanges, KeyRange};
 use self::read::{RocksView, family};
-use self::tuning::{database_options, events_options, records_options, unused_options};
+use self::tuning::{database_options, index_options, records_options, unused_options};
 use super::{Area, Change, DamagedGroups, StateStore, StateView, StorageError};
 
 const RECORDS: &str = "records";
-const EVENTS: &str = "events";
+const INDEX: &str = "index";
 
 /// Limits of one store.
 #[derive(Clone, Copy, Debug)]
@@ -60,8 +49,6 @@ pub struct RocksOptions {
     pub open_files_max: i32,
     /// Threads for flushes and compactions.
     pub background_jobs: i32,
-    /// Size of one file of events. Retention frees disk space in steps of this size.
-    pub events_file_bytes: u64,
 }
 
 impl Default for RocksOptions {
@@ -71,7 +58,6 @@ impl Default for RocksOptions {
             memtable_bytes: 64 << 20,
             open_files_max: 512,
             background_jobs: 2,
-            events_file_bytes: 64 << 20,
         }
     }
 }
@@ -101,15 +87,8 @@ impl Damage {
 /// An open database; dropping it flushes and closes.
 pub struct RocksStore {
     db: Arc<DB>,
-    buffer: RwLock<WriteBuffer>,
     unlogged: WriteOptions,
     backpressure: Backpressure,
-    /// Event ranges whose tombstones are not flushed yet.
-    ranges: DeletedRanges,
-    /// Whether compaction of events is paused. The lock is held while flushing and unlinking.
-    paused: Mutex<bool>,
-    /// Number of open views. Unlinking files would remove rows from them.
-    views: Arc<AtomicUsize>,
     damage: Arc<Damage>,
 }
 
@@ -138,7 +117,7 @@ impl RocksStore {
         let mut families = [
             ("default", unused_options(&options)),
             (RECORDS, records_options(&options, &cache)),
-            (EVENTS, events_options(&options, &cache)),
+            (INDEX, index_options(&options, &cache)),
         ];
         let mut database = database_options(&options);
         if !strict {
@@ -154,102 +133,14 @@ impl RocksStore {
         Ok(RocksStore {
             db: Arc::new(db),
             damage: Arc::new(Damage { path: path.to_path_buf(), groups: DamagedGroups::default() }),
-            buffer: RwLock::default(),
             unlogged,
             backpressure: Backpressure::new(options.memtable_bytes),
-            ranges: DeletedRanges::default(),
-            paused: Mutex::new(false),
-            views: Arc::default(),
         })
-    }
-
-    /// Errors of background flushes and compactions since the start; for a metric.
-    pub fn background_errors(&self) -> u64 {
-        backpressure::count_errors(&self.db)
-    }
-
-    /// Moves the buffered rows to RocksDB. After an error, they stay in the buffer.
-    fn write_buffer(&self) -> Result<(), StorageError> {
-        // Readers continue during the write, because both places have the same rows.
-        let buffer = self.buffer.upgradable_read();
-        if buffer.is_empty() {
-            return Ok(());
-        }
-        let mut batch = WriteBatch::with_capacity_bytes(buffer.encoded_bytes());
-        for area in [Area::Records, Area::Events] {
-            let family = family(&self.db, area)?;
-            for (key, value) in buffer.iter(area) {
-                match value {
-                    Some(value) => batch.put_cf(family, key, value),
-                    None => batch.delete_cf(family, key),
-                }
-            }
-        }
-        self.write_batch(batch)?;
-        let written = std::mem::take(&mut *RwLockUpgradableReadGuard::upgrade(buffer));
-        drop(written);
-        Ok(())
-    }
-
-    fn write_batch(&self, batch: WriteBatch) -> Result<(), StorageError> {
-        let bytes = batch.size_in_bytes() as u64;
-        self.damage.mark(self.db.write_opt(batch, &self.unlogged).map_err(engine_error))?;
-        self.backpressure.on_written(&self.db, bytes)
-    }
-
-    fn flush_families(&self) -> Result<(), StorageError> {
-        let families = [family(&self.db, Area::Records)?, family(&self.db, Area::Events)?];
-        let mut options = FlushOptions::default();
-        options.set_wait(true);
-        self.db.flush_cfs_opt(&[&families[0], &families[1]], &options).map_err(engine_error)
-    }
-
-    /// Whether a table file lies completely inside one of the ranges, so that it can be unlinked.
-    fn any_file_inside(&self, ranges: &[KeyRange]) -> Result<bool, StorageError> {
-        let files = self.db.live_files().map_err(engine_error)?;
-        Ok(files.iter().filter(|file| file.column_family_name == EVENTS && file.level > 0).any(
-            |file| match (&file.start_key, &file.end_key) {
-                (Some(first), Some(last)) => {
-                    ranges.iter().any(|(from, to)| from <= first && last < to)
-                }
-                (Some(_), None) | (None, Some(_)) | (None, None) => false,
-            },
-        ))
-    }
-
-    fn pause_compaction(&self, pause: bool) -> Result<(), StorageError> {
-        let options = [("disable_auto_compactions", if pause { "true" } else { "false" })];
-        self.db.set_options_cf(family(&self.db, Area::Events)?, &options).map_err(engine_error)
-    }
-
-    fn flush_and_unlink(&self) -> Result<(), StorageError> {
-        self.pause_compaction(true)?;
-        // Rows that are written into these ranges from now on stay in level 0, where no file is unlinked.
-        let ranges = self.ranges.take();
-        self.flush_families()?;
-        let events = family(&self.db, Area::Events)?;
-        for (from, to) in &ranges {
-            // The call takes an inclusive end.
-            let last = key_before(to);
-            if *from < last {
-                self.db.delete_file_in_range_cf(events, from, &last).map_err(engine_error)?;
-            }
-        }
-        Ok(())
     }
 }
 
 impl StateStore for RocksStore {
     fn write(&self, changes: &[Change]) -> Result<(), StorageError> {
-        let deleted = self.ranges.before_write(changes);
-        if WriteBuffer::accepts(changes) {
-            if self.buffer.read().is_full() {
-                self.write_buffer()?;
-            }
-            self.buffer.write().add(changes);
-            return Ok(());
-        }
-        self.write_buffer()?;
         let records = family(&self.db, Area::Records)?;
         let events = family(&self.db, Area::Events)?;
         let family = |area: &Area| match area {
@@ -268,30 +159,17 @@ impl StateStore for RocksStore {
                 }
             }
         }
-        self.write_batch(batch)?;
-        self.ranges.add(deleted);
-        Ok(())
+        let bytes = batch.size_in_bytes() as u64;
+        self.damage.mark(self.db.write_opt(batch, &self.unlogged).map_err(engine_error))?;
+        self.backpressure.on_written(&self.db, bytes)
     }
 
     fn flush(&self) -> Result<(), StorageError> {
-        self.write_buffer()?;
-        let mut paused = self.paused.lock();
-        let ranges = self.ranges.list();
-        let unlink = !ranges.is_empty()
-            && self.views.load(Ordering::Acquire) == 0
-            && self.any_file_inside(&ranges)?;
-        let result = if unlink {
-            *paused = true;
-            self.flush_and_unlink()
-        } else {
-            self.flush_families()
-        };
-        if *paused {
-            // If this fails, the next flush tries again.
-            self.pause_compaction(false)?;
-            *paused = false;
-        }
-        self.damage.mark(result)
+        let families = [family(&self.db, Area::Records)?, family(&self.db, Area::Events)?];
+        let mut options = FlushOptions::default();
+        options.set_wait(true);
+        let flushed = self.db.flush_cfs_opt(&[&families[0], &families[1]], &options);
+        self.damage.mark(flushed.map_err(engine_error))
     }
 
     fn view(&self) -> Result<Box<dyn StateView>, StorageError> {
@@ -320,23 +198,4 @@ impl StateStore for RocksStore {
             })
             .sum()
     }
-}
-
-impl Drop for RocksStore {
-    fn drop(&mut self) {
-        // After an error, the next start restores the rows from the log.
-        let _ = self.write_buffer();
-    }
-}
-
-/// A key just below `end`. If `end` ends with a zero byte, it is the direct predecessor.
-fn key_before(end: &[u8]) -> Vec<u8> {
-    let mut key = end.to_vec();
-    if let Some(last) = key.pop()
-        && last > 0
-    {
-        key.push(last - 1);
-        key.extend_from_slice(&[0xff; 16]);
-    }
-    key
 }

@@ -13,7 +13,7 @@ const MANIFEST_BYTES_MAX: usize = 16 << 20;
 /// So high that RocksDB never stalls writes; see [`super::backpressure`].
 const MEMTABLES_MAX: i32 = 1 << 10;
 const L0_FILES_MAX: i32 = 1 << 20;
-const RECORDS_FILE_BYTES: u64 = 32 << 20;
+const FILE_BYTES: u64 = 32 << 20;
 
 pub(super) fn database_options(options: &RocksOptions) -> Options {
     // Flushes and compactions wait for the disk after each 256 KB, so that syncs of the log wait for less data. The second
@@ -26,7 +26,7 @@ pub(super) fn database_options(options: &RocksOptions) -> Options {
     database.set_manifest_preallocation_size(64 << 10);
     database.create_missing_column_families(true);
     database.set_atomic_flush(true);
-    // A single writer continues its search at the previous key, which is fast for the sorted rows of the buffer.
+    // A single writer continues its search at the previous key, which is fast for the sorted rows of a checkpoint.
     database.set_allow_concurrent_memtable_write(false);
     database.set_db_write_buffer_size(options.memtable_bytes);
     database.set_max_open_files(options.open_files_max);
@@ -51,23 +51,14 @@ pub(super) fn records_options(options: &RocksOptions, cache: &Cache) -> Options 
     table.set_partition_filters(true);
     table.set_metadata_block_size(4 << 10);
     table.set_pin_top_level_index_and_filter(true);
-    let mut family = family_options(options, &table, RECORDS_FILE_BYTES);
-    family.set_compression_type(DBCompressionType::Lz4);
-    family.set_level_compaction_dynamic_level_bytes(true);
-    family
+    family_options(options, &table)
 }
 
-/// Rows arrive in order within each partition and are deleted by range, so levels hardly overlap. The newest are read
-/// soon and rewritten once: they are not worth compressing.
-pub(super) fn events_options(options: &RocksOptions, cache: &Cache) -> Options {
-    let table = table_options(cache, 16 << 10);
-    let mut family = family_options(options, &table, options.events_file_bytes);
-    let mut levels = vec![DBCompressionType::None; 2];
-    levels.resize(7, DBCompressionType::Lz4);
-    family.set_compression_per_level(&levels);
-    family.set_level_compaction_dynamic_level_bytes(false);
-    family.set_max_bytes_for_level_base(options.events_file_bytes * 8);
-    family
+/// The index of the segment files is searched by range, so it needs no filter.
+pub(super) fn index_options(options: &RocksOptions, cache: &Cache) -> Options {
+    let mut table = table_options(cache, 4 << 10);
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    family_options(options, &table)
 }
 
 fn table_options(cache: &Cache, block_bytes: usize) -> BlockBasedOptions {
@@ -81,14 +72,16 @@ fn table_options(cache: &Cache, block_bytes: usize) -> BlockBasedOptions {
     table
 }
 
-fn family_options(options: &RocksOptions, table: &BlockBasedOptions, file_bytes: u64) -> Options {
+fn family_options(options: &RocksOptions, table: &BlockBasedOptions) -> Options {
     let mut family = Options::default();
     family.set_block_based_table_factory(table);
     family.set_write_buffer_size(options.memtable_bytes / 2);
     family.set_max_write_buffer_number(MEMTABLES_MAX);
     family.set_level_zero_stop_writes_trigger(L0_FILES_MAX);
     family.set_hard_pending_compaction_bytes_limit(0);
-    family.set_target_file_size_base(file_bytes);
+    family.set_target_file_size_base(FILE_BYTES);
+    family.set_compression_type(DBCompressionType::Lz4);
+    family.set_level_compaction_dynamic_level_bytes(true);
     family
 }
 

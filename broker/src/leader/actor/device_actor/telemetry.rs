@@ -20,7 +20,8 @@ impl DeviceActor {
     ) {
         let Some(live) = self.sessions.current(module) else { return };
         let done = |result| drop(reply.send(result));
-        self.identities.context().append(live.origin(), messages, admission, done);
+        let urgency = self.presence.rate_urgency(module);
+        self.identities.context().append(live.origin(), messages, admission, urgency, done);
         self.note_activity(module, ctx);
     }
 
@@ -40,10 +41,11 @@ impl DeviceActor {
         });
         match checked {
             Ok(generation) => {
+                let urgency = self.presence.rate_urgency(module.as_ref());
                 self.note_activity(module.as_ref(), ctx);
                 let origin = self.identities.to_origin(module, generation, auth, model_id);
                 let done = |result| drop(reply.send(result));
-                self.identities.context().append(&origin, messages, admission, done);
+                self.identities.context().append(&origin, messages, admission, urgency, done);
             }
             Err(error) => {
                 meters::d2c_refused(messages.len() as u64, &error);

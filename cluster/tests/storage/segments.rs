@@ -1,0 +1,196 @@
+//! Events in segment files.
+
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use ironhub_cluster::GroupId;
+use ironhub_cluster::log::Disk;
+use ironhub_cluster::partition::{Defect, Defects};
+use ironhub_cluster::storage::{Area, Change, SegmentStore, StateStore, StateView};
+use ironhub_cluster::testing::contract::event_key;
+use ironhub_cluster::testing::segment_model::{run, small_options};
+use ironhub_cluster::testing::{MemoryStore, SimDisk};
+
+const STEPS: usize = 400;
+const ROW_BYTES: u64 = 116;
+
+#[test]
+fn store_survives_crashes_full_disks_and_damage() {
+    for seed in 0..60 {
+        run(seed, STEPS, Defects::default()).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+    }
+}
+
+#[test]
+fn each_seeded_defect_is_noticed() {
+    for (defect, reason) in [
+        (Defect::RecordsBeforeSegments, "a crash has damaged the events"),
+        (Defect::ForgetSegmentNames, "a crash has damaged the events"),
+        (Defect::DeleteBeforeFlush, "a crash has damaged the events"),
+        (Defect::IgnoreChecksum, "damage is not noticed"),
+        (Defect::SkipDamagedRows, "damage is not noticed"),
+        (Defect::IgnoreFailedSync, "continues after a failed sync"),
+        (Defect::IgnoreFullDisk, "a full disk has damaged the events"),
+    ] {
+        let mut errors =
+            (0..60).filter_map(|seed| run(seed, STEPS, Defects::new(Some(defect))).err());
+        assert!(errors.any(|error| error.contains(reason)), "{defect:?}");
+    }
+}
+
+struct Disks {
+    records: MemoryStore,
+    files: SimDisk,
+}
+
+impl Disks {
+    fn new() -> Self {
+        Self { records: MemoryStore::new(), files: SimDisk::new(1) }
+    }
+
+    fn open(&self) -> SegmentStore {
+        let options = small_options(Defects::default());
+        let records = Arc::new(self.records.clone());
+        SegmentStore::open(records, Arc::new(self.files.clone()), options).unwrap()
+    }
+}
+
+fn append(store: &SegmentStore, group: u32, numbers: Range<u64>) {
+    let rows =
+        numbers.map(|number| Change::Put(Area::Events, event_key(group, number), vec![7; 100]));
+    let record = Change::Put(Area::Records, event_key(group, 0), Vec::new());
+    store.write(&rows.chain([record]).collect::<Vec<_>>()).unwrap();
+}
+
+fn trim(store: &SegmentStore, group: u32, end: u64) {
+    let rows = Change::DeleteRange(Area::Events, event_key(group, 0), event_key(group, end));
+    store.write(&[rows]).unwrap();
+}
+
+fn count(view: &dyn StateView, group: u32) -> u64 {
+    let mut count = 0;
+    let visit = &mut |_: &[u8], _: &[u8]| {
+        count += 1;
+        ControlFlow::Continue(())
+    };
+    view.scan(Area::Events, &event_key(group, 0), &event_key(group + 1, 0), visit).unwrap();
+    count
+}
+
+#[test]
+fn deleted_rows_use_at_most_a_fifth_of_the_space_of_a_stream() {
+    let disks = Disks::new();
+    let store = disks.open();
+    for end in (100..20_000).step_by(100) {
+        append(&store, 1, end - 100..end);
+        trim(&store, 1, end.saturating_sub(2_000));
+        store.flush().unwrap();
+        assert!(disks.files.used() <= 2_000 * ROW_BYTES * 6 / 5, "{}", disks.files.used());
+    }
+    assert!(disks.files.list().unwrap().len() <= 12);
+}
+
+#[test]
+fn a_quiet_stream_frees_its_rows_after_another_retention_time() {
+    let disks = Disks::new();
+    let store = disks.open();
+    for number in 0..20 {
+        append(&store, 1, number..number + 1);
+        trim(&store, 1, number.saturating_sub(1));
+        store.flush().unwrap();
+        assert!(disks.files.used() <= 4 * ROW_BYTES, "after row {number}");
+    }
+}
+
+#[test]
+fn a_view_of_one_group_keeps_only_the_files_of_this_group() {
+    let disks = Disks::new();
+    let store = disks.open();
+    (1..=2).for_each(|group| append(&store, group, 0..50));
+    store.flush().unwrap();
+    let view = store.view_of(GroupId(1)).unwrap();
+    (1..=2).for_each(|group| trim(&store, group, 50));
+    store.flush().unwrap();
+    assert_eq!((count(&*view, 1), disks.files.used()), (50, 50 * ROW_BYTES));
+    drop(view);
+    store.flush().unwrap();
+    assert_eq!(disks.files.used(), 0);
+}
+
+#[test]
+fn a_missing_or_short_file_is_reported_at_the_start() {
+    let disks = Disks::new();
+    let store = disks.open();
+    (1..=3).for_each(|group| append(&store, group, 0..5));
+    store.flush().unwrap();
+    let names = disks.files.list().unwrap();
+    disks.files.delete(&names[0]).unwrap();
+    disks.files.open(&names[2]).unwrap().truncate(5 * ROW_BYTES - 1).unwrap();
+    let store = disks.open();
+    assert_eq!(store.damaged_groups().take(), [GroupId(1), GroupId(3)].into());
+    assert_eq!(count(&store, 2), 5);
+}
+
+#[test]
+fn the_files_of_a_group_that_has_lost_its_records_stay_until_it_is_replaced() {
+    let mut disks = Disks::new();
+    let store = disks.open();
+    append(&store, 1, 0..5);
+    store.flush().unwrap();
+    disks.records = MemoryStore::new();
+    let store = disks.open();
+    append(&store, 2, 0..1);
+    store.flush().unwrap();
+    assert_eq!((count(&store, 1), disks.files.used()), (0, 6 * ROW_BYTES));
+    trim(&store, 1, 5);
+    store.flush().unwrap();
+    assert_eq!(disks.files.used(), ROW_BYTES);
+}
+
+#[test]
+fn writers_are_asked_to_wait_until_a_checkpoint_has_made_room() {
+    let store = Disks::new().open();
+    let states: Vec<_> = (0..4)
+        .map(|round| {
+            append(&store, 1, 40 * round..40 * (round + 1));
+            (store.is_behind(), store.has_room())
+        })
+        .collect();
+    assert_eq!(states, [(false, true), (false, true), (true, true), (true, false)]);
+    store.maintain();
+    assert!(store.has_room() && !store.is_behind());
+}
+
+/// Each batch gives two of ten records the same new value, so some value always occurs twice.
+#[test]
+fn readers_see_whole_batches_while_checkpoints_run() {
+    const BATCHES: u64 = 20_000;
+    let store = Disks::new().open().start_thread().unwrap();
+    let is_done = AtomicBool::new(false);
+    let write = || {
+        for batch in 0..BATCHES {
+            let record =
+                |key: u64| Change::Put(Area::Records, vec![key as u8], batch.to_be_bytes().into());
+            let event = Change::Put(Area::Events, event_key(1, batch), vec![1; 200]);
+            store.write(&[record(batch % 5), record(5 + batch % 5), event]).unwrap();
+            trim(&store, 1, batch.saturating_sub(99));
+        }
+        is_done.store(true, Ordering::Release);
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(write);
+        while !is_done.load(Ordering::Acquire) {
+            let mut values = Vec::new();
+            let visit = &mut |_: &[u8], value: &[u8]| {
+                values.push(value.to_vec());
+                ControlFlow::Continue(())
+            };
+            store.scan(Area::Records, &[0], &[10], visit).unwrap();
+            let (low, high) = values.split_at(values.len() / 2);
+            assert_eq!(low, high);
+            assert!(count(&store, 1) <= 101);
+        }
+    });
+    assert_eq!(count(&store, 1), 100);
+}
