@@ -138,7 +138,7 @@ impl Calls {
         })
     }
 
-    /// Waits for a turn and for the connection. The error is the reason why there is none.
+    /// Waits for a permit to call and for the connection. The error says why the peer is unreachable.
     pub(crate) async fn acquire(&self) -> Result<(Client, OwnedSemaphorePermit), String> {
         let permit = Arc::clone(&self.permits).acquire_owned().await;
         let permit = permit.map_err(|_| "it is no longer a member")?;

@@ -239,7 +239,7 @@ impl Shared {
         flushed
     }
 
-    /// Deletes one obsolete file. Returns `false` if there is none.
+    /// Deletes one obsolete file. Returns `false` if no file is obsolete.
     ///
     /// It needs no sync, and can ignore errors: the next start finds the file again.
     pub(super) fn delete_next(&self) -> bool {
