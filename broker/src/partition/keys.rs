@@ -169,9 +169,16 @@ fn of_identity(
     device: &DeviceId,
     module: Option<&ModuleId>,
 ) -> Vec<u8> {
-    let device = device.as_str();
-    let module = module.map_or("", ModuleId::as_str);
-    key(partition, kind, &[device.as_bytes(), &[0], module.as_bytes()].concat())
+    let device = device.as_str().as_bytes();
+    let module = module.map_or("", ModuleId::as_str).as_bytes();
+    // Each message needs several such keys, so they are allocated once, with room for the number that some of them get.
+    let mut key = Vec::with_capacity(5 + device.len() + 1 + module.len() + size_of::<u64>());
+    key.extend_from_slice(&partition.group().0.to_be_bytes());
+    key.push(kind);
+    key.extend_from_slice(device);
+    key.push(0);
+    key.extend_from_slice(module);
+    key
 }
 
 pub(super) fn twin(partition: PartitionId, identity: &IdentityId) -> Key<Twin> {
