@@ -25,7 +25,7 @@ COPY scripts scripts
 RUN scripts/setup && apt-get install -y --no-install-recommends python3 && scripts/rocksdb
 COPY . .
 RUN mkdir -p /out/bin /out/share/doc/ironhub \
-    && bash -c '. scripts/env.sh && CARGO_INCREMENTAL=0 cargo build --locked --release --workspace --bins \
+    && bash -c '. scripts/env.sh && cargo build --locked --release --workspace --bins \
         && deploy/release/third-party notices >/out/share/doc/ironhub/THIRD-PARTY-NOTICES.md' \
     && install --strip target/release/ironhub target/release/ironhub-loadtest /out/bin/ \
     && cp LICENSE /out/share/doc/ironhub/
