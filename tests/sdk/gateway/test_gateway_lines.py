@@ -107,8 +107,12 @@ def test_a_device_gets_each_change_of_desired_properties_once(hub, device, servi
             assert person.ask(command).startswith("ok")
         assert person.ask("listen") == "ok"
         service.patch_desired(device, {"next": len(commands)})
-        kind, _, event = person.events.take().partition(" ")
+        first = last = person.events.take()
+        # A change that the device has not received before it leaves is sent again.
+        while '"next"' not in last:
+            last = person.events.take()
         person.close()
+        kind, _, event = first.partition(" ")
         assert kind == "desired"
         return json.loads(event).keys() - {"$version"}
 
