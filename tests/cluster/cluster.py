@@ -172,6 +172,12 @@ class Cluster(HubFiles):
         for machine in self.machines:
             machine.heal()
 
+    def until_connections_last(self):
+        """Waits until no connection can end because of an earlier fault. A connection that has lost packets can time out a
+        second after the network works again, and the status of the cluster shows that half a second later."""
+        time.sleep(2)
+        self.until_whole("the timeouts of an earlier fault")
+
     def command(self, *arguments, machine=None, check=True, limit=120):
         """Runs an `ironhub` command with the files of a client and the admin listener of `machine`, by default the leader of
         the system partition."""

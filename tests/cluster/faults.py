@@ -92,6 +92,8 @@ def transfer(cluster, machine, random):
 
 @fault("drain", "planned transfer of all leaders of a node", 0, 0, weight=4)
 def drain(cluster, machine, random):
+    # A node that is not connected is refused.
+    cluster.until_connections_last()
     cluster.command("node", "drain", machine.number, "--wait")
     cluster.command("node", "undrain", machine.number)
     return f"node {machine.number} is drained"
