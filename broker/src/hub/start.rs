@@ -245,7 +245,7 @@ impl Parts {
     async fn open_storage(&self) -> anyhow::Result<Arc<Storage>> {
         let Environment { config, files, lease_clock, .. } = &self.environment;
         let settings = config.storage(&self.facts.hub_host);
-        let state = PartitionBlobs::new(self.leader.clone(), lease_clock.clone(), clock::now())?;
+        let state = PartitionBlobs::new(self.leader.clone(), lease_clock.clone())?;
         let blob = Arc::new(Storage::open(&settings, state, files.clone(), clock::now()).await?);
         // An upload URL ends with its device, and with the credential with which the device has requested it.
         let router = self.router.clone();

@@ -28,6 +28,10 @@ use crate::blob::{BlobError, ReplicatedState};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
+/// The first time of the lease clock, on a node that knows no other. It must not be the wall clock: that is ahead of a hub
+/// that was ever stopped, and a node with an empty disk would end all leases.
+const LEASE_CLOCK_START: UnixMs = UnixMs(86_400_000);
+
 /// The clock of blob leases. It continues at the latest time that a partition has stored, so it stands still while the hub does
 /// not run, and leases are prolonged by this time, at most by their duration. Nodes tell each other its time, and the latest
 /// one counts. A node with a wrong wall clock can therefore neither end leases early nor keep them for long.
@@ -57,17 +61,12 @@ pub(crate) struct PartitionBlobs {
 }
 
 impl PartitionBlobs {
-    /// The wall clock `now` starts the lease clock of a new hub.
-    pub(crate) fn new(
-        leader: Leader,
-        clock: Arc<LeaseClock>,
-        now: UnixMs,
-    ) -> Result<Arc<Self>, StorageError> {
+    pub(crate) fn new(leader: Leader, clock: Arc<LeaseClock>) -> Result<Arc<Self>, StorageError> {
         let blobs = Self { store: leader.state.shared_store(), leader, clock };
         for partition in blobs.complete_partitions() {
             blobs.clock.advance(records::lease_clock(&*blobs.store, partition)?);
         }
-        blobs.clock.advance(blobs.clock.now().or(Some(now)));
+        blobs.clock.advance(Some(LEASE_CLOCK_START));
         Ok(Arc::new(blobs))
     }
 
@@ -235,5 +234,25 @@ fn of_proposal(error: HubError) -> BlobError {
         }
         HubError::StorageFull => BlobError::Full,
         other => internal(other),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hub::test_hub::{TestHub, run};
+
+    #[test]
+    fn a_node_with_an_empty_disk_is_not_ahead_of_the_lease_clock_of_its_hub() {
+        run(|| async {
+            let hub = TestHub::new().await;
+            let clock = Arc::new(LeaseClock::default());
+            let blobs = PartitionBlobs::new(hub.leader.clone(), clock.clone()).unwrap();
+            // The other nodes have run for an hour, and were stopped for the rest of the time.
+            let theirs = UnixMs(LEASE_CLOCK_START.0 + 3_600_000);
+            assert!(clock.now() < Some(theirs), "its report would end the leases of the others");
+            clock.advance(Some(theirs));
+            assert!(blobs.lease_clock() >= theirs);
+        });
     }
 }
