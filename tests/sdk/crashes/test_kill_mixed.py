@@ -4,6 +4,7 @@ requests."""
 import asyncio
 import json
 import threading
+import time
 
 from mqtt import Mqtt
 from service import Service
@@ -96,27 +97,31 @@ class SimulatedDevice:
 class BackEnd:
     """Sends numbered C2D messages and desired properties, each on its own thread, until the hub is killed."""
 
-    def __init__(self, hub, device):
+    def __init__(self, hub, simulated):
         self.hub = hub
-        self.device = device
+        self.simulated = simulated
+        self.device = simulated.device
         self.c2d = self.desired = self.desired_acked = -1
         self.desired_version = 0
         self.accepted = []
+        self.problems = []
+        self.expects_errors = False
 
     def send(self, counts, ended):
         try:
             service = Service(self.hub)
             while not ended.is_set():
-                # A device's queue holds 50 messages, so wait for the device instead of being refused.
-                if len(self.accepted) - counts["received_ever"]() > 30:
+                # A device's queue holds 50 messages, of which the device may have received 16. Wait for it instead
+                # of being refused.
+                if self.c2d - max(self.simulated.received, default=-1) > 30:
                     ended.wait(0.01)
                     continue
                 self.c2d += 1
                 service.send(self.device.id, f"{self.c2d}")
                 self.accepted.append(self.c2d)
                 counts["c2d"] += 1
-        except Exception:  # noqa: BLE001 - the hub was killed; messages without a response do not count
-            pass
+        except Exception as error:  # noqa: BLE001 - the SDK raises plain exceptions
+            self.note(error)
 
     def patch_desired(self, counts, ended):
         while not ended.is_set():
@@ -125,24 +130,25 @@ class BackEnd:
                 twin = self.hub.registry.update_twin(
                     self.device, {"properties": {"desired": Counter.patch(self.desired)}}
                 )
-            except Exception:  # noqa: BLE001
+            except Exception as error:  # noqa: BLE001
+                self.note(error)
                 return
             self.desired_acked = self.desired
             self.desired_version = twin["properties"]["desired"]["$version"]
             counts["desired"] += 1
 
+    def note(self, error):
+        """A request may fail only because of the kill. It then has no response, and does not count."""
+        if not self.expects_errors:
+            self.problems.append(repr(error))
+
 
 async def cycle(hub, senders, simulated, back_end, number):
     """Runs the mixed load, and kills the hub once there are enough acknowledgements of each kind."""
     progress = Progress()
-    counts = {
-        "c2d": 0,
-        "reported": 0,
-        "desired": 0,
-        "received": 0,
-        "received_ever": lambda: len(set(simulated.received)),
-    }
+    counts = {"c2d": 0, "reported": 0, "desired": 0, "received": 0}
     ended = threading.Event()
+    back_end.expects_errors = False
     threads = [
         threading.Thread(target=job, args=(counts, ended), daemon=True)
         for job in (back_end.send, back_end.patch_desired)
@@ -151,16 +157,20 @@ async def cycle(hub, senders, simulated, back_end, number):
     tasks.append(asyncio.create_task(simulated.run(counts)))
     for thread in threads:
         thread.start()
+    deadline = time.monotonic() + LIMIT
     try:
-        async with asyncio.timeout(LIMIT):
-            while progress.acks < PER_CYCLE["telemetry"] + 13 * number or any(
-                counts[kind] < least for kind, least in PER_CYCLE.items() if kind != "telemetry"
-            ):
-                assert hub.alive(), hub.tail()
-                assert not simulated.problems, simulated.problems
-                assert not any(task.done() for task in tasks), "a connection ended before the kill"
-                await asyncio.sleep(0.001)
+        while progress.acks < PER_CYCLE["telemetry"] + 13 * number or any(
+            counts[kind] < least for kind, least in PER_CYCLE.items() if kind != "telemetry"
+        ):
+            assert hub.alive(), hub.tail()
+            assert not simulated.problems, simulated.problems
+            assert not back_end.problems, back_end.problems
+            assert not any(task.done() for task in tasks), "a connection ended before the kill"
+            assert time.monotonic() < deadline, f"cycle {number} stalls at {progress.acks} PUBACKs and {counts}"
+            await asyncio.sleep(0.001)
     finally:
+        # The threads send until the hub is dead, so that the kill hits their requests.
+        back_end.expects_errors = True
         hub.kill()
         ended.set()
     await asyncio.gather(*tasks)
@@ -194,7 +204,7 @@ def test_twenty_kills_under_mixed_load_lose_no_acknowledged_data(new_hub):
     hub = new_hub("--hub-partitions", "4").start()
     senders = [Sender(hub.device(f"sender-{number}")) for number in range(SENDERS)]
     simulated = SimulatedDevice(hub.device("simulated"))
-    back_end = BackEnd(hub, simulated.device)
+    back_end = BackEnd(hub, simulated)
     for number in range(CYCLES):
         asyncio.run(cycle(hub, senders, simulated, back_end, number))
         hub.start()

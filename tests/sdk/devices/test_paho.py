@@ -121,6 +121,17 @@ def test_at_most_16_messages_are_unacknowledged(hub, service, start):
     until(lambda: hub.registry.queued(device.id) == 0, "an empty queue")
 
 
+@pytest.mark.parametrize("qos", [0, 1])
+def test_messages_that_the_device_has_received_take_at_most_16_places_of_its_queue(hub, service, start, qos):
+    device = hub.device(f"places-{qos}")
+    program = connect(start, device)
+    for number in range(QUEUE):
+        service.send(device.id, f"{number}")
+    program.subscribe(f"devices/{device.id}/messages/devicebound/#", qos=qos)
+    assert [int(program.take()["body"]) for _ in range(QUEUE)] == list(range(QUEUE))
+    assert hub.registry.queued(device.id) <= WINDOW
+
+
 @pytest.mark.feature("C2D: redelivery", client="paho-mqtt", transport="MQTT")
 def test_pubacks_are_accepted_in_any_order(hub, service, start):
     device = hub.device("any-order")

@@ -10,8 +10,12 @@ use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
 use super::d2c_message::Identity;
 use super::write_buffer::WriteBuffer;
 
-/// Maximum number of unacknowledged messages (device-protocols.md 2.3).
+/// Maximum number of messages that were sent and are still in the queue (device-protocols.md 2.3).
+///
+/// A message leaves the window when its completion is stored, not at its PUBACK. Otherwise deliveries would outrun the
+/// completions, and messages that the device has acknowledged would fill its queue.
 pub(super) const WINDOW: u32 = 16;
+
 struct Sent {
     id: PacketId,
     sequence: u64,
@@ -22,7 +26,9 @@ struct Sent {
 #[derive(Default)]
 pub(super) struct C2dWindow {
     sent: Vec<Sent>,
-    /// Whether the device actor has received its initial credit. Each PUBACK returns credit.
+    /// Number of messages that need no PUBACK any more, but whose settlement is not stored yet.
+    settling: u32,
+    /// Whether the device actor has received its initial credit. Each settlement returns credit.
     pub(super) opened: bool,
 }
 
@@ -87,6 +93,17 @@ impl C2dWindow {
             self.sent = Vec::new();
         }
         Some(lock)
+    }
+
+    pub(super) fn begin_settlement(&mut self) {
+        self.settling += 1;
+    }
+
+    /// Returns the credit for these settlements. Those from before an UNSUBSCRIBE have none, because a new window starts full.
+    pub(super) fn end_settlements(&mut self, count: u32) -> u32 {
+        let credit = count.min(self.settling);
+        self.settling -= credit;
+        credit
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
-use ironhub_domain::c2d::{Delivery as Locked, Settlement};
+use ironhub_domain::c2d::{Delivery as Locked, LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::method::MethodAnswer;
 use ironhub_wire::mqtt::decode::Filters;
@@ -216,13 +216,15 @@ impl Downlink {
     }
 
     /// Handles the PUBACK of a cloud-to-device message, which completes it (device-protocols.md 2.10).
-    pub(super) fn puback(&mut self, id: PacketId, device: &DeviceSession) {
+    pub(super) fn puback(&mut self, id: PacketId) {
         if let Some(lock) = self.c2d_window.acknowledge(id) {
-            self.enqueue(Request::Settle { lock, how: Settlement::Complete });
-            if !self.finishing {
-                device.add_c2d_credit(1);
-            }
+            self.settle(lock, Settlement::Complete);
         }
+    }
+
+    fn settle(&mut self, lock: LockToken, how: Settlement) {
+        self.c2d_window.begin_settlement();
+        self.enqueue(Request::Settle { lock, how });
     }
 
     /// Reports the desired properties that have reached the client. MQTT clients do not acknowledge them.
@@ -267,12 +269,16 @@ impl Downlink {
             && !write_buffer.is_full()
             && let Some(push) = inbox.take()
         {
-            self.push(push, device, identity, write_buffer);
+            self.push(push, identity, write_buffer);
         }
         if let Some(requests) = &mut self.requests {
             let progress = requests.poll(cx, device, &self.subscriptions, write_buffer)?;
             if requests.is_empty() {
                 self.requests = None;
+            }
+            let credit = self.c2d_window.end_settlements(progress.settled);
+            if credit > 0 && !self.finishing {
+                device.add_c2d_credit(credit);
             }
             if let Some(version) = progress.sent_desired {
                 self.desired.send(version, Instant::now());
@@ -287,18 +293,10 @@ impl Downlink {
         Ok(())
     }
 
-    fn push(
-        &mut self,
-        push: Push,
-        device: &DeviceSession,
-        identity: &Identity,
-        write_buffer: &mut WriteBuffer,
-    ) {
+    fn push(&mut self, push: Push, identity: &Identity, write_buffer: &mut WriteBuffer) {
         match push {
             Push::C2d(messages) => {
-                messages
-                    .iter()
-                    .for_each(|message| self.send(message, device, identity, write_buffer));
+                messages.iter().for_each(|message| self.send(message, identity, write_buffer));
             }
             Push::Desired(notice) => {
                 let topic = desired_properties_topic(notice.version);
@@ -319,13 +317,7 @@ impl Downlink {
         }
     }
 
-    fn send(
-        &mut self,
-        message: &Locked,
-        device: &DeviceSession,
-        identity: &Identity,
-        write_buffer: &mut WriteBuffer,
-    ) {
+    fn send(&mut self, message: &Locked, identity: &Identity, write_buffer: &mut WriteBuffer) {
         // The message was sent before the client unsubscribed, and its lock was already released.
         let Some(qos) = self.subscriptions.c2d() else { return };
         let how = match self.c2d_window.write(message, identity, qos, write_buffer) {
@@ -333,8 +325,7 @@ impl Downlink {
             WriteOutcome::Complete => Settlement::Complete,
             WriteOutcome::TooLarge => Settlement::Reject,
         };
-        self.enqueue(Request::Settle { lock: message.lock, how });
-        device.add_c2d_credit(1);
+        self.settle(message.lock, how);
     }
 
     /// Reports to the device actor which kinds of messages the client receives, if this has changed.

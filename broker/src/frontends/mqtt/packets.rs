@@ -120,7 +120,7 @@ impl Packets<'_> {
                     self.write_buffer,
                 );
             }
-            Packet::Puback(id) => self.downlink.puback(id, self.device),
+            Packet::Puback(id) => self.downlink.puback(id),
             Packet::Disconnect => return Err(Cause::Disconnect),
             Packet::Connect(_) | Packet::ConnectV31(_) | Packet::UnsupportedVersion(_) => {
                 return Err(Cause::SecondConnect);

@@ -117,6 +117,8 @@ pub(super) struct Progress {
     pub(super) subscribed: bool,
     /// Version of the desired properties that was sent to the client.
     pub(super) sent_desired: Option<u64>,
+    /// Number of settlements that have ended, with or without success.
+    pub(super) settled: u32,
 }
 
 impl Requests {
@@ -212,7 +214,9 @@ impl Requests {
                     }
                 }),
                 // MQTT cannot report a lost lock. The message is delivered again.
-                PendingRequest::Settle { reply } => poll_reply(reply, cx).map(drop),
+                PendingRequest::Settle { reply } => {
+                    poll_reply(reply, cx).map(|_| progress.settled += 1)
+                }
                 PendingRequest::Store { reply, ack } => match poll_reply(reply, cx) {
                     Poll::Ready(Ok(())) => {
                         progress.subscribed = true;
