@@ -5,7 +5,6 @@ import json
 import queue
 import subprocess
 import threading
-from collections import defaultdict
 
 from node_client import command, environment
 from waiting import LIMIT
@@ -54,7 +53,7 @@ class Agent:
             env=environment(hub),
         )
         self.numbers = itertools.count(1)
-        self.answers = defaultdict(queue.Queue)
+        self.answers = {}
         self.inboxes = {}
         self.lock = threading.Lock()
         self.unhandled = []
@@ -64,7 +63,9 @@ class Agent:
         for line in self.process.stdout:
             message = json.loads(line)
             if "id" in message:
-                self.answers[message["id"]].put(message)
+                # Nobody waits for an answer that comes after the limit.
+                if waiting := self.answers.get(message["id"]):
+                    waiting.put(message)
             elif message["event"] == "unhandled":
                 self.unhandled.append(message["message"])
             else:
@@ -77,15 +78,17 @@ class Agent:
     def ask(self, op, limit=LIMIT, **request):
         """Runs an operation and returns its result. Raises NodeError if the SDK fails."""
         number = next(self.numbers)
+        # The queue must exist before the request leaves, because the answer can arrive at once.
+        waiting = self.answers[number] = queue.Queue()
         with self.lock:
             self.process.stdin.write(json.dumps({"id": number, "op": op, **request}) + "\n")
             self.process.stdin.flush()
         try:
-            answer = self.answers[number].get(timeout=limit)
+            answer = waiting.get(timeout=limit)
         except queue.Empty:
             raise AssertionError(f"Node did not answer {op} within {limit:.0f} s; {self.unhandled}") from None
         finally:
-            self.answers.pop(number, None)
+            del self.answers[number]
         if "error" in answer:
             raise NodeError(answer["error"], answer["message"])
         return answer["result"]
