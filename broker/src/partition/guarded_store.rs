@@ -1,10 +1,11 @@
 //! The records of the partitions that can be read on this node.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::keys;
 use ironhub_cluster::storage::{
-    Area, Change, DamagedGroups, StateStore, StateView, StorageError, Visit,
+    Area, Change, DamagedGroups, Direction, StateStore, StateView, StorageError, Visit,
 };
 use ironhub_domain::ids::{GroupId, PartitionId};
 
@@ -36,26 +37,15 @@ impl<F: Fn(PartitionId) -> bool + Send + Sync + 'static> StateView for GuardedSt
         self.store.get(area, key)
     }
 
-    fn scan(
+    fn scan_in(
         &self,
+        direction: Direction,
         area: Area,
-        from: &[u8],
-        to: &[u8],
+        keys: Range<&[u8]>,
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
-        self.check(from)?;
-        self.store.scan(area, from, to, visit)
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.check(from)?;
-        self.store.scan_back(area, from, to, visit)
+        self.check(keys.start)?;
+        self.store.scan_in(direction, area, keys, visit)
     }
 }
 

@@ -1,33 +1,22 @@
 //! Scans stored rows together with newer changes.
 
 use std::cmp::Ordering;
-use std::ops::{ControlFlow, Range};
+use std::ops::ControlFlow;
 
-use super::{Area, StateView, StorageError, Visit};
+use super::{StorageError, Visit};
 
 /// The order in which a scan visits keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Direction {
+pub enum Direction {
+    /// From the first key up.
     Forward,
+    /// From the last key down.
     Back,
 }
 
 impl Direction {
-    pub(super) fn scan(
-        self,
-        view: &dyn StateView,
-        area: Area,
-        keys: Range<&[u8]>,
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        match self {
-            Self::Forward => view.scan(area, keys.start, keys.end, visit),
-            Self::Back => view.scan_back(area, keys.start, keys.end, visit),
-        }
-    }
-
     /// Iterates over ascending items in this direction.
-    pub(super) fn order<I: DoubleEndedIterator>(
+    pub(crate) fn order<I: DoubleEndedIterator>(
         self,
         mut items: I,
     ) -> impl Iterator<Item = I::Item> {

@@ -10,11 +10,12 @@ pub mod rocks;
 mod segments;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, ControlFlow};
+use std::ops::{Bound, ControlFlow, Range};
 
 use parking_lot::Mutex;
 
-use self::merge::{Direction, merge};
+pub use self::merge::Direction;
+use self::merge::merge;
 pub use self::rocks::{RocksOptions, RocksStore};
 pub use self::segments::{SegmentOptions, SegmentStore};
 use crate::machine::GroupId;
@@ -100,14 +101,25 @@ pub trait StateView: Send {
     /// The value of one key.
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError>;
 
-    /// Visits `from..to` in key order until the visitor breaks.
+    /// Visits the rows of `keys` until the visitor breaks.
+    fn scan_in(
+        &self,
+        direction: Direction,
+        area: Area,
+        keys: Range<&[u8]>,
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError>;
+
+    /// Visits `from..to` in key order.
     fn scan(
         &self,
         area: Area,
         from: &[u8],
         to: &[u8],
         visit: Visit<'_>,
-    ) -> Result<(), StorageError>;
+    ) -> Result<(), StorageError> {
+        self.scan_in(Direction::Forward, area, from..to, visit)
+    }
 
     /// Visits `from..to` from the last key down.
     fn scan_back(
@@ -116,7 +128,9 @@ pub trait StateView: Send {
         from: &[u8],
         to: &[u8],
         visit: Visit<'_>,
-    ) -> Result<(), StorageError>;
+    ) -> Result<(), StorageError> {
+        self.scan_in(Direction::Back, area, from..to, visit)
+    }
 }
 
 /// The groups in whose state a reader has found damage.

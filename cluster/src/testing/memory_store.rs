@@ -7,7 +7,7 @@
 //! * [`MemoryStore::damage`] makes the records of a prefix unreadable.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
@@ -15,7 +15,9 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::digest::prefix_end;
-use crate::storage::{Area, Change, DamagedGroups, StateStore, StateView, StorageError, Visit};
+use crate::storage::{
+    Area, Change, DamagedGroups, Direction, StateStore, StateView, StorageError, Visit,
+};
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -159,31 +161,18 @@ impl StateView for MemoryStore {
         Ok(state.live.area(area).get(key).cloned())
     }
 
-    fn scan(
+    fn scan_in(
         &self,
+        direction: Direction,
         area: Area,
-        from: &[u8],
-        to: &[u8],
+        keys: Range<&[u8]>,
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
+        let Range { start: from, end: to } = keys;
         // Recursive, so that a visitor may read the store.
         let state = self.0.read_recursive();
         self.1.check(from, state.check_readable(area, from, to))?;
-        let mut rows = range(state.live.area(area), from, to);
-        while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
-        Ok(())
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        let state = self.0.read_recursive();
-        self.1.check(from, state.check_readable(area, from, to))?;
-        let mut rows = range(state.live.area(area), from, to).rev();
+        let mut rows = direction.order(range(state.live.area(area), from, to));
         while rows.next().is_some_and(|(key, value)| visit(key, value).is_continue()) {}
         Ok(())
     }

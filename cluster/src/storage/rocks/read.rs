@@ -3,10 +3,10 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use rocksdb::{ColumnFamily, DB, Direction, ReadOptions, Snapshot};
+use rocksdb::{ColumnFamily, DB, ReadOptions, Snapshot};
 
 use super::{Damage, INDEX, RECORDS, RocksStore, engine_error};
-use crate::storage::{Area, StateView, StorageError, Visit};
+use crate::storage::{Area, Direction, StateView, StorageError, Visit};
 
 pub(super) fn family(db: &DB, area: Area) -> Result<&ColumnFamily, StorageError> {
     let name = match area {
@@ -33,7 +33,7 @@ fn scan(
     let mut rows = db.raw_iterator_cf_opt(family(db, area)?, options);
     match direction {
         Direction::Forward => rows.seek_to_first(),
-        Direction::Reverse => rows.seek_to_last(),
+        Direction::Back => rows.seek_to_last(),
     }
     while let Some((key, value)) = rows.item() {
         if visit(key, value).is_break() {
@@ -41,13 +41,18 @@ fn scan(
         }
         match direction {
             Direction::Forward => rows.next(),
-            Direction::Reverse => rows.prev(),
+            Direction::Back => rows.prev(),
         }
     }
     rows.status().map_err(engine_error)
 }
 
-impl RocksStore {
+impl StateView for RocksStore {
+    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        let value = self.db.get_cf(family(&self.db, area)?, key).map_err(engine_error);
+        self.damage.read(key, value)
+    }
+
     fn scan_in(
         &self,
         direction: Direction,
@@ -57,33 +62,6 @@ impl RocksStore {
     ) -> Result<(), StorageError> {
         let options = ReadOptions::default();
         self.damage.read(keys.start, scan(&self.db, options, direction, area, keys.clone(), visit))
-    }
-}
-
-impl StateView for RocksStore {
-    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let value = self.db.get_cf(family(&self.db, area)?, key).map_err(engine_error);
-        self.damage.read(key, value)
-    }
-
-    fn scan(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.scan_in(Direction::Forward, area, from..to, visit)
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.scan_in(Direction::Reverse, area, from..to, visit)
     }
 }
 
@@ -104,6 +82,13 @@ impl RocksView {
         let snapshot = unsafe { std::mem::transmute::<Snapshot<'_>, Snapshot<'static>>(snapshot) };
         Self { snapshot, db: Arc::clone(db), damage: Arc::clone(damage) }
     }
+}
+
+impl StateView for RocksView {
+    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        let value = self.snapshot.get_cf(family(&self.db, area)?, key).map_err(engine_error);
+        self.damage.read(key, value)
+    }
 
     fn scan_in(
         &self,
@@ -115,34 +100,7 @@ impl RocksView {
         let mut options = ReadOptions::default();
         options.set_snapshot(&self.snapshot);
         // A large read for another node must not evict the rows that clients read from the cache.
-        options.fill_cache(matches!(direction, Direction::Reverse));
+        options.fill_cache(matches!(direction, Direction::Back));
         self.damage.read(keys.start, scan(&self.db, options, direction, area, keys.clone(), visit))
-    }
-}
-
-impl StateView for RocksView {
-    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        let value = self.snapshot.get_cf(family(&self.db, area)?, key).map_err(engine_error);
-        self.damage.read(key, value)
-    }
-
-    fn scan(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.scan_in(Direction::Forward, area, from..to, visit)
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.scan_in(Direction::Reverse, area, from..to, visit)
     }
 }

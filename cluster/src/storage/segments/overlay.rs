@@ -88,7 +88,7 @@ impl Overlay {
             if self.deleted.iter().any(|range| *range.start <= *from && *to <= *range.end) {
                 return Ok(());
             }
-            direction.scan(stored, Area::Records, from..to, &mut |key, value| {
+            stored.scan_in(direction, Area::Records, from..to, &mut |key, value| {
                 if self.is_deleted(key) { ControlFlow::Continue(()) } else { visit(key, value) }
             })
         };

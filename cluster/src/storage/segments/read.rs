@@ -8,8 +8,7 @@ use super::overlay::Overlay;
 use super::segment::{Row, Segment, Storage};
 use super::streams::{Part, Streams};
 use super::{SegmentStore, Shared};
-use crate::storage::merge::Direction;
-use crate::storage::{Area, StateView, StorageError, Visit};
+use crate::storage::{Area, Direction, StateView, StorageError, Visit};
 
 /// The methods in which a store and its views differ.
 trait Source: Send {
@@ -25,56 +24,32 @@ trait Source: Send {
     ) -> Result<(), StorageError>;
 
     fn find_events(&self, keys: Range<&[u8]>) -> Vec<Part>;
+}
 
-    fn get_row(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+impl<S: Source> StateView for S {
+    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         if area == Area::Records {
             return self.get_record(key);
         }
         let mut found = None;
-        self.scan_rows(area, key..&[key, &[0]].concat(), Direction::Forward, &mut |_, value| {
+        self.scan(area, key, &[key, &[0]].concat(), &mut |_, value| {
             found = Some(value.to_vec());
             ControlFlow::Break(())
         })?;
         Ok(found)
     }
 
-    fn scan_rows(
+    fn scan_in(
         &self,
+        direction: Direction,
         area: Area,
         keys: Range<&[u8]>,
-        direction: Direction,
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
         match area {
             Area::Records => self.scan_records(keys, direction, visit),
             Area::Events => scan_events(self.storage(), &self.find_events(keys), direction, visit),
         }
-    }
-}
-
-impl<S: Source> StateView for S {
-    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
-        self.get_row(area, key)
-    }
-
-    fn scan(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.scan_rows(area, from..to, Direction::Forward, visit)
-    }
-
-    fn scan_back(
-        &self,
-        area: Area,
-        from: &[u8],
-        to: &[u8],
-        visit: Visit<'_>,
-    ) -> Result<(), StorageError> {
-        self.scan_rows(area, from..to, Direction::Back, visit)
     }
 }
 
