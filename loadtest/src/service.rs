@@ -77,11 +77,10 @@ impl Service {
         if text.is_empty() { Ok(Value::Null) } else { Ok(serde_json::from_str(&text)?) }
     }
 
-    /// Runs a query and reads all pages. Returns the number of rows and the first row.
-    pub async fn query(&self, text: &str) -> anyhow::Result<(u64, Option<Value>)> {
+    /// Runs a query and reads all pages. Returns the number of rows.
+    pub async fn query(&self, text: &str) -> anyhow::Result<u64> {
         let body = json!({ "query": text }).to_string();
         let mut count = 0;
-        let mut first = None;
         let mut continuation = None;
         loop {
             let mut request =
@@ -94,10 +93,9 @@ impl Service {
             ensure!(response.status() == 200, "{text}: {} {page}", response.status().as_u16());
             let rows: Vec<Value> = serde_json::from_str(&page)?;
             count += rows.len() as u64;
-            first = first.or_else(|| rows.into_iter().next());
             continuation = response.headers().get("x-ms-continuation").cloned();
             if continuation.is_none() {
-                return Ok((count, first));
+                return Ok(count);
             }
         }
     }

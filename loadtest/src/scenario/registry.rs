@@ -141,7 +141,7 @@ pub async fn run(args: RegistryArgs) -> anyhow::Result<bool> {
         ("all ids, in pages", "SELECT deviceId FROM devices".into(), None),
     ] {
         let start = Instant::now();
-        let (count, _) = service.query(&text).await?;
+        let count = service.query(&text).await?;
         steps.add(what, count, start);
         ensure!(
             expected.is_none_or(|expected| count == expected),

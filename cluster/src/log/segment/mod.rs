@@ -7,7 +7,7 @@
 //!
 //! A lagging or idle group would pin old segments forever. So if there are more than [`LogOptions::rewrite_after`]
 //! segments and less than half of their bytes are live, each new segment begins with copies of the live entries of the
-//! oldest one, which is then deleted. [`SegmentLog::pinned_by`] lists the groups that pin it.
+//! oldest one, which is then deleted.
 //!
 //! A failed write or sync poisons the log: every later write fails too. A full disk does not: the write has no effect
 //! and may be retried. Damage affects only the groups whose records are lost. Read [`frame`], then `recovery`.
@@ -65,17 +65,6 @@ impl Default for LogOptions {
     }
 }
 
-/// A group that keeps the oldest segment from being deleted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pin {
-    /// The group.
-    pub group: GroupId,
-    /// Its entries in that segment.
-    pub entries: u64,
-    /// Their bytes.
-    pub bytes: u64,
-}
-
 /// [`LogStore`] over segment files.
 pub struct SegmentLog {
     disk: Arc<dyn Disk>,
@@ -97,23 +86,6 @@ impl SegmentLog {
         };
         let (index, writer) = recovery::recover(disk.as_ref(), &options)?;
         Ok(SegmentLog { disk, options, index: RwLock::new(index), writer: Mutex::new(writer) })
-    }
-
-    /// The groups that need entries in the oldest segment; empty if none does or it is the only one.
-    ///
-    /// Walks the index: for operators, not for the write path.
-    pub fn pinned_by(&self) -> Vec<Pin> {
-        let index = self.index.read();
-        if index.segments.len() < 2 {
-            return Vec::new();
-        }
-        let Some((&oldest, _)) = index.segments.first_key_value() else { return Vec::new() };
-        let pins = index.groups.iter().map(|(&group, log)| {
-            let held = log.entries.iter().filter(|location| location.segment == oldest);
-            let bytes = held.clone().map(|location| u64::from(location.bytes)).sum();
-            Pin { group, entries: held.count() as u64, bytes }
-        });
-        pins.filter(|pin| pin.entries > 0).collect()
     }
 
     /// Segment files in use.
