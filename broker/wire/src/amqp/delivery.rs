@@ -35,7 +35,6 @@ pub(super) struct PendingDelivery {
     pub(super) delivery: u32,
     pub(super) tag: Bytes,
     pub(super) settled: bool,
-    pub(super) format: u32,
     pub(super) remaining: Bytes,
     /// The next transfer is the first one of the delivery.
     pub(super) is_first: bool,
@@ -48,7 +47,7 @@ impl PendingDelivery {
             handle: self.handle.into(),
             delivery_id: Some(self.delivery),
             delivery_tag: self.is_first.then(|| self.tag.clone()),
-            message_format: self.is_first.then_some(self.format),
+            message_format: self.is_first.then_some(0),
             settled: Some(self.settled),
             more,
             ..Transfer::default()

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::codec::{DecodeError, Decoder, Symbol, Text, put_composite};
+use super::codec::{Compound, DecodeError, Decoder, Symbol, Text, put_composite};
 
 const MECHANISMS: u8 = 0x40;
 const INIT: u8 = 0x41;
@@ -14,26 +14,16 @@ const OUTCOME: u8 = 0x44;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SaslCode {
     /// The client is authenticated, or will authenticate later with `$cbs`.
-    Ok,
+    Ok = 0,
     /// The credentials are wrong.
-    Auth,
+    Auth = 1,
     /// An error that is not related to the credentials.
-    System,
-    SystemPermanent,
-    SystemTemporary,
+    System = 2,
+    SystemPermanent = 3,
+    SystemTemporary = 4,
 }
 
 impl SaslCode {
-    fn byte(self) -> u8 {
-        match self {
-            Self::Ok => 0,
-            Self::Auth => 1,
-            Self::System => 2,
-            Self::SystemPermanent => 3,
-            Self::SystemTemporary => 4,
-        }
-    }
-
     fn from_byte(byte: u8) -> Result<Self, DecodeError> {
         Ok(match byte {
             0 => Self::Ok,
@@ -86,9 +76,7 @@ impl SaslFrame {
                     Self::Response(fields.binary()?.ok_or(DecodeError::Missing("response"))?)
                 }
                 OUTCOME => Self::Outcome {
-                    code: SaslCode::from_byte(
-                        fields.unsigned_integer()?.ok_or(DecodeError::Missing("code"))?,
-                    )?,
+                    code: SaslCode::from_byte(fields.mandatory_integer("code")?)?,
                     additional_data: fields.binary()?,
                 },
                 _ => return Err(DecodeError::UnknownDescriptor),
@@ -105,10 +93,7 @@ impl SaslFrame {
             Self::Init { mechanism, initial_response, hostname } => {
                 put_composite(out, INIT, |list| {
                     list.symbol(mechanism.as_str());
-                    match initial_response {
-                        Some(bytes) => list.binary(bytes),
-                        None => list.null(),
-                    };
+                    list.optional(initial_response.as_deref(), Compound::binary);
                     list.text_or_null(hostname.as_ref().map(Text::as_str));
                 });
             }
@@ -119,11 +104,8 @@ impl SaslFrame {
                 list.binary(bytes);
             }),
             Self::Outcome { code, additional_data } => put_composite(out, OUTCOME, |list| {
-                list.ubyte(code.byte());
-                match additional_data {
-                    Some(bytes) => list.binary(bytes),
-                    None => list.null(),
-                };
+                list.ubyte(*code as u8);
+                list.optional(additional_data.as_deref(), Compound::binary);
             }),
         }
     }

@@ -4,6 +4,7 @@
 
 use super::close::CloseCode;
 use super::decode::unmask;
+use super::encode::DataHeader;
 use super::{CONTROL_BYTES_MAX, opcode};
 
 const FIN: u8 = 0x80;
@@ -24,18 +25,10 @@ pub fn close(out: &mut Vec<u8>, code: CloseCode, mask: [u8; 4]) {
 }
 
 fn frame(out: &mut Vec<u8>, opcode: u8, payload: &[u8], mask: [u8; 4]) {
-    out.push(FIN | opcode);
-    match payload.len() {
-        length @ 0..=125 => out.push(MASKED | length as u8),
-        length @ 126..=65_535 => {
-            out.push(MASKED | 126);
-            out.extend_from_slice(&(length as u16).to_be_bytes());
-        }
-        length => {
-            out.push(MASKED | 127);
-            out.extend_from_slice(&(length as u64).to_be_bytes());
-        }
-    }
+    // The length is encoded as in the frames of a server.
+    let header = DataHeader::new(payload.len());
+    out.extend_from_slice(&[FIN | opcode, MASKED | header.bytes()[1]]);
+    out.extend_from_slice(&header.bytes()[2..]);
     out.extend_from_slice(&mask);
     let begin = out.len();
     out.extend_from_slice(payload);

@@ -90,10 +90,6 @@ impl Decoder {
         self.ping.take()
     }
 
-    pub fn has_ping(&self) -> bool {
-        self.ping.is_some()
-    }
-
     fn take_header(&mut self, byte: u8) {
         let at = usize::from(self.header_length);
         self.header[at] = byte;

@@ -46,7 +46,6 @@ fn message(bytes: &Bytes) {
     if let Ok(body) = message.body().bytes() {
         assert!(body.len() <= bytes.len());
     }
-    assert!(message.metadata_bytes() <= bytes.len());
     drop(message.properties());
     drop(message.application_properties());
     drop(message.message_annotations());

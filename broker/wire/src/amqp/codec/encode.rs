@@ -26,6 +26,26 @@ impl Compound<'_> {
         self.with(|out| out.put_u8(0x40))
     }
 
+    /// Appends `value` with `write`, or null if there is none.
+    pub fn optional<T>(
+        &mut self,
+        value: Option<T>,
+        write: impl FnOnce(&mut Self, T) -> &mut Self,
+    ) -> &mut Self {
+        match value {
+            Some(value) => write(self, value),
+            None => self.null(),
+        }
+    }
+
+    pub fn composite_or_null<T>(
+        &mut self,
+        value: Option<&T>,
+        encode: impl FnOnce(&T, &mut BytesMut),
+    ) -> &mut Self {
+        self.optional(value, |list, value| list.with(|out| encode(value, out)))
+    }
+
     pub fn value(&mut self, value: &Value) -> &mut Self {
         self.with(|out| put_value(out, value))
     }
@@ -36,6 +56,11 @@ impl Compound<'_> {
 
     pub fn boolean(&mut self, flag: bool) -> &mut Self {
         self.with(|out| out.put_u8(if flag { 0x41 } else { 0x42 }))
+    }
+
+    /// Writes false as null, for fields whose default is false.
+    pub fn flag_or_null(&mut self, flag: bool) -> &mut Self {
+        if flag { self.boolean(true) } else { self.null() }
     }
 
     pub fn ubyte(&mut self, n: u8) -> &mut Self {
@@ -51,10 +76,7 @@ impl Compound<'_> {
     }
 
     pub fn uint_or_null(&mut self, n: Option<u32>) -> &mut Self {
-        match n {
-            Some(n) => self.uint(n),
-            None => self.null(),
-        }
+        self.optional(n, Self::uint)
     }
 
     pub fn ulong(&mut self, n: u64) -> &mut Self {
@@ -78,10 +100,7 @@ impl Compound<'_> {
     }
 
     pub fn text_or_null(&mut self, text: Option<&str>) -> &mut Self {
-        match text {
-            Some(text) => self.text(text),
-            None => self.null(),
-        }
+        self.optional(text, Self::text)
     }
 
     /// `text` must be ASCII.
@@ -90,10 +109,7 @@ impl Compound<'_> {
     }
 
     pub fn symbol_or_null(&mut self, symbol: Option<&Symbol>) -> &mut Self {
-        match symbol {
-            Some(symbol) => self.symbol(symbol.as_str()),
-            None => self.null(),
-        }
+        self.optional(symbol.map(Symbol::as_str), Self::symbol)
     }
 
     /// Writes null if `symbols` is empty.
@@ -109,10 +125,7 @@ impl Compound<'_> {
     }
 
     pub fn map_or_null(&mut self, map: Option<&Map>) -> &mut Self {
-        match map {
-            Some(map) => self.with(|out| put_map_value(out, map)),
-            None => self.null(),
-        }
+        self.optional(map, |list, map| list.with(|out| put_map_value(out, map)))
     }
 }
 

@@ -57,6 +57,14 @@ impl<'d, 'a> Fields<'d, 'a> {
         })
     }
 
+    /// Like [`Self::unsigned_integer`], but returns an error with the `name` of the field if it is null or omitted.
+    pub fn mandatory_integer<T: TryFrom<u64>>(
+        &mut self,
+        name: &'static str,
+    ) -> Result<T, DecodeError> {
+        self.unsigned_integer()?.ok_or(DecodeError::Missing(name))
+    }
+
     /// In milliseconds since 1970.
     pub fn timestamp(&mut self) -> Result<Option<i64>, DecodeError> {
         self.field(|decoder| match decoder.value()? {

@@ -348,20 +348,12 @@ impl Connection {
     fn fail(&mut self, error: Error) {
         self.end_sessions();
         self.drop_sessions();
-        match self.state {
-            State::AwaitingOpen | State::Opened => {
-                if self.state == State::AwaitingOpen {
-                    self.send_open();
-                }
-                let close = Close { error: Some(Box::new(error.clone())) };
-                self.shared.write_frame(0, &Performative::Close(close));
-            }
-            State::Start
-            | State::SaslInit
-            | State::SaslOutcome
-            | State::AmqpHeader
-            | State::CloseSent { .. }
-            | State::Closed => {}
+        if self.state == State::AwaitingOpen {
+            self.send_open();
+        }
+        if matches!(self.state, State::AwaitingOpen | State::Opened) {
+            let close = Close { error: Some(Box::new(error.clone())) };
+            self.shared.write_frame(0, &Performative::Close(close));
         }
         self.state = State::Closed;
         self.shared.events.push_back(Event::Closed { error: Some(Box::new(error)) });

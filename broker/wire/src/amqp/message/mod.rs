@@ -74,16 +74,6 @@ impl Message {
         &self.body
     }
 
-    /// The encoded size of all sections that count towards the size limit for properties: message annotations,
-    /// properties and application properties.
-    pub fn metadata_bytes(&self) -> usize {
-        [&self.message_annotations, &self.properties, &self.application_properties]
-            .into_iter()
-            .flatten()
-            .map(Bytes::len)
-            .sum()
-    }
-
     pub fn properties(&self) -> Result<Properties, DecodeError> {
         match &self.properties {
             Some(bytes) => Properties::decode(&mut Decoder::new(bytes)),

@@ -4,7 +4,8 @@ use bytes::BytesMut;
 
 use super::terminus::{Source, Target, symbols_bytes};
 use crate::amqp::codec::{
-    DecodeError, Decoder, Map, Symbol, Text, Value, put_composite, put_descriptor, put_value,
+    Compound, DecodeError, Decoder, Map, Symbol, Text, Value, put_composite, put_descriptor,
+    put_value,
 };
 
 pub(super) const CODE: u8 = 0x12;
@@ -28,17 +29,17 @@ impl Role {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SenderSettleMode {
-    Unsettled,
-    Settled,
-    Mixed,
+    Unsettled = 0,
+    Settled = 1,
+    Mixed = 2,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReceiverSettleMode {
     /// The receiver settles spontaneously.
-    First,
+    First = 0,
     /// The receiver settles after the sender has settled.
-    Second,
+    Second = 1,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -84,7 +85,7 @@ impl Attach {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             let name = fields.text()?.ok_or(DecodeError::Missing("name"))?;
-            let handle = fields.unsigned_integer()?.ok_or(DecodeError::Missing("handle"))?;
+            let handle = fields.mandatory_integer("handle")?;
             let role = Role::from_flag(fields.boolean()?.ok_or(DecodeError::Missing("role"))?);
             let snd_settle_mode = match fields.unsigned_integer::<u8>()? {
                 None => None,
@@ -124,21 +125,9 @@ impl Attach {
     pub(super) fn encode(&self, out: &mut BytesMut) {
         put_composite(out, CODE, |list| {
             list.text(self.name.as_str()).uint(self.handle).boolean(self.role.flag());
-            match self.snd_settle_mode {
-                None => list.null(),
-                Some(SenderSettleMode::Unsettled) => list.ubyte(0),
-                Some(SenderSettleMode::Settled) => list.ubyte(1),
-                Some(SenderSettleMode::Mixed) => list.ubyte(2),
-            };
-            match self.rcv_settle_mode {
-                None => list.null(),
-                Some(ReceiverSettleMode::First) => list.ubyte(0),
-                Some(ReceiverSettleMode::Second) => list.ubyte(1),
-            };
-            match &self.source {
-                Some(source) => list.with(|out| source.encode(out)),
-                None => list.null(),
-            };
+            list.optional(self.snd_settle_mode.map(|mode| mode as u8), Compound::ubyte);
+            list.optional(self.rcv_settle_mode.map(|mode| mode as u8), Compound::ubyte);
+            list.composite_or_null(self.source.as_ref(), Source::encode);
             match &self.target {
                 Some(target) => list.with(|out| target.encode(out)),
                 None if self.coordinator => list.with(|out| {
@@ -150,10 +139,7 @@ impl Attach {
             list.map_or_null(self.unsettled.as_ref());
             list.boolean(self.incomplete_unsettled);
             list.uint_or_null(self.initial_delivery_count);
-            match self.max_message_size {
-                Some(size) => list.ulong(size),
-                None => list.null(),
-            };
+            list.optional(self.max_message_size, Compound::ulong);
             list.symbols(&self.offered_capabilities)
                 .symbols(&self.desired_capabilities)
                 .map_or_null(self.properties.as_ref());

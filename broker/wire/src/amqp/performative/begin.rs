@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use crate::amqp::codec::{DecodeError, Decoder, Map, Symbol, put_composite};
+use crate::amqp::codec::{Compound, DecodeError, Decoder, Map, Symbol, put_composite};
 
 pub(super) const CODE: u8 = 0x11;
 
@@ -24,15 +24,9 @@ impl Begin {
         decoder.list(|fields| {
             Ok(Self {
                 remote_channel: fields.unsigned_integer()?,
-                next_outgoing_id: fields
-                    .unsigned_integer()?
-                    .ok_or(DecodeError::Missing("next-outgoing-id"))?,
-                incoming_window: fields
-                    .unsigned_integer()?
-                    .ok_or(DecodeError::Missing("incoming-window"))?,
-                outgoing_window: fields
-                    .unsigned_integer()?
-                    .ok_or(DecodeError::Missing("outgoing-window"))?,
+                next_outgoing_id: fields.mandatory_integer("next-outgoing-id")?,
+                incoming_window: fields.mandatory_integer("incoming-window")?,
+                outgoing_window: fields.mandatory_integer("outgoing-window")?,
                 handle_max: fields.unsigned_integer()?,
                 offered_capabilities: fields.symbols()?,
                 desired_capabilities: fields.symbols()?,
@@ -43,10 +37,7 @@ impl Begin {
 
     pub(super) fn encode(&self, out: &mut BytesMut) {
         put_composite(out, CODE, |list| {
-            match self.remote_channel {
-                Some(channel) => list.ushort(channel),
-                None => list.null(),
-            };
+            list.optional(self.remote_channel, Compound::ushort);
             list.uint(self.next_outgoing_id)
                 .uint(self.incoming_window)
                 .uint(self.outgoing_window)

@@ -19,10 +19,7 @@ impl Close {
 
     pub(super) fn encode(&self, out: &mut BytesMut) {
         put_composite(out, CODE, |list| {
-            match &self.error {
-                Some(error) => list.with(|out| error.encode(out)),
-                None => list.null(),
-            };
+            list.composite_or_null(self.error.as_deref(), Error::encode);
         });
     }
 }

@@ -19,7 +19,7 @@ impl Detach {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             Ok(Self {
-                handle: fields.unsigned_integer()?.ok_or(DecodeError::Missing("handle"))?,
+                handle: fields.mandatory_integer("handle")?,
                 closed: fields.boolean()?.unwrap_or(false),
                 error: fields.field(Error::decode)?.map(Box::new),
             })
@@ -29,10 +29,7 @@ impl Detach {
     pub(super) fn encode(&self, out: &mut BytesMut) {
         put_composite(out, CODE, |list| {
             list.uint(self.handle).boolean(self.closed);
-            match &self.error {
-                Some(error) => list.with(|out| error.encode(out)),
-                None => list.null(),
-            };
+            list.composite_or_null(self.error.as_deref(), Error::encode);
         });
     }
 }

@@ -25,7 +25,7 @@ impl Disposition {
         decoder.list(|fields| {
             Ok(Self {
                 role: Role::from_flag(fields.boolean()?.ok_or(DecodeError::Missing("role"))?),
-                first: fields.unsigned_integer()?.ok_or(DecodeError::Missing("first"))?,
+                first: fields.mandatory_integer("first")?,
                 last: fields.unsigned_integer()?,
                 settled: fields.boolean()?.unwrap_or(false),
                 state: fields.field(DeliveryState::decode)?,
@@ -40,15 +40,8 @@ impl Disposition {
                 .uint(self.first)
                 .uint_or_null(self.last)
                 .boolean(self.settled);
-            match &self.state {
-                Some(state) => list.with(|out| state.encode(out)),
-                None => list.null(),
-            };
-            if self.batchable {
-                list.boolean(true);
-            } else {
-                list.null();
-            }
+            list.composite_or_null(self.state.as_ref(), DeliveryState::encode);
+            list.flag_or_null(self.batchable);
         });
     }
 }

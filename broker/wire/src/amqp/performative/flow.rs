@@ -29,15 +29,9 @@ impl Flow {
         decoder.list(|fields| {
             Ok(Self {
                 next_incoming_id: fields.unsigned_integer()?,
-                incoming_window: fields
-                    .unsigned_integer()?
-                    .ok_or(DecodeError::Missing("incoming-window"))?,
-                next_outgoing_id: fields
-                    .unsigned_integer()?
-                    .ok_or(DecodeError::Missing("next-outgoing-id"))?,
-                outgoing_window: fields
-                    .unsigned_integer()?
-                    .ok_or(DecodeError::Missing("outgoing-window"))?,
+                incoming_window: fields.mandatory_integer("incoming-window")?,
+                next_outgoing_id: fields.mandatory_integer("next-outgoing-id")?,
+                outgoing_window: fields.mandatory_integer("outgoing-window")?,
                 handle: fields.unsigned_integer()?,
                 delivery_count: fields.unsigned_integer()?,
                 link_credit: fields.unsigned_integer()?,
@@ -58,19 +52,10 @@ impl Flow {
                 .uint_or_null(self.handle)
                 .uint_or_null(self.delivery_count)
                 .uint_or_null(self.link_credit)
-                .uint_or_null(self.available);
-            flag_or_null(list, self.drain);
-            flag_or_null(list, self.echo);
-            list.map_or_null(self.properties.as_ref());
+                .uint_or_null(self.available)
+                .flag_or_null(self.drain)
+                .flag_or_null(self.echo)
+                .map_or_null(self.properties.as_ref());
         });
-    }
-}
-
-/// Writes false as null, since it is the default.
-fn flag_or_null(list: &mut crate::amqp::codec::Compound<'_>, flag: bool) {
-    if flag {
-        list.boolean(true);
-    } else {
-        list.null();
     }
 }

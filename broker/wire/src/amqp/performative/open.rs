@@ -2,7 +2,7 @@
 
 use bytes::BytesMut;
 
-use crate::amqp::codec::{DecodeError, Decoder, Map, Symbol, Text, put_composite};
+use crate::amqp::codec::{Compound, DecodeError, Decoder, Map, Symbol, Text, put_composite};
 
 pub(super) const CODE: u8 = 0x10;
 
@@ -47,10 +47,7 @@ impl Open {
             list.text(self.container_id.as_str())
                 .text_or_null(self.hostname.as_ref().map(Text::as_str))
                 .uint_or_null(self.max_frame_size);
-            match self.channel_max {
-                Some(highest) => list.ushort(highest),
-                None => list.null(),
-            };
+            list.optional(self.channel_max, Compound::ushort);
             list.uint_or_null(self.idle_time_out)
                 .symbols(&self.outgoing_locales)
                 .symbols(&self.incoming_locales)

@@ -101,10 +101,7 @@ impl DeliveryState {
             }
             Self::Accepted => put_empty_composite(out, ACCEPTED),
             Self::Rejected(error) => put_composite(out, REJECTED, |list| {
-                match error {
-                    Some(error) => list.with(|out| error.encode(out)),
-                    None => list.null(),
-                };
+                list.composite_or_null(error.as_deref(), Error::encode);
             }),
             Self::Released => put_empty_composite(out, RELEASED),
             Self::Modified { delivery_failed, undeliverable_here, annotations } => {

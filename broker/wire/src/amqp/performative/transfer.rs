@@ -3,7 +3,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::DeliveryState;
-use crate::amqp::codec::{DecodeError, Decoder, put_composite};
+use crate::amqp::codec::{Compound, DecodeError, Decoder, put_composite};
 use crate::amqp::limits::TAG_BYTES_MAX;
 
 pub(super) const CODE: u8 = 0x14;
@@ -29,7 +29,7 @@ impl Transfer {
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         decoder.list(|fields| {
             let transfer = Self {
-                handle: fields.unsigned_integer()?.ok_or(DecodeError::Missing("handle"))?,
+                handle: fields.mandatory_integer("handle")?,
                 delivery_id: fields.unsigned_integer()?,
                 delivery_tag: fields.binary()?,
                 message_format: fields.unsigned_integer()?,
@@ -52,24 +52,12 @@ impl Transfer {
     pub(in crate::amqp) fn encode(&self, out: &mut BytesMut) {
         put_composite(out, CODE, |list| {
             list.uint(self.handle).uint_or_null(self.delivery_id);
-            match &self.delivery_tag {
-                Some(tag) => list.binary(tag),
-                None => list.null(),
-            };
+            list.optional(self.delivery_tag.as_deref(), Compound::binary);
             list.uint_or_null(self.message_format);
-            match self.settled {
-                Some(settled) => list.boolean(settled),
-                None => list.null(),
-            };
+            list.optional(self.settled, Compound::boolean);
             list.boolean(self.more);
-            match self.rcv_settle_mode {
-                Some(mode) => list.ubyte(mode),
-                None => list.null(),
-            };
-            match &self.state {
-                Some(state) => list.with(|out| state.encode(out)),
-                None => list.null(),
-            };
+            list.optional(self.rcv_settle_mode, Compound::ubyte);
+            list.composite_or_null(self.state.as_ref(), DeliveryState::encode);
             list.boolean(self.resume).boolean(self.aborted).boolean(self.batchable);
         });
     }

@@ -741,7 +741,6 @@ impl Session {
             delivery,
             tag,
             settled,
-            format: 0,
             remaining: message,
             is_first: true,
         });

@@ -21,6 +21,18 @@ fn check(script: impl FnOnce(&mut Peer), expected: (&str, &str)) {
     }
 }
 
+/// Sends transfers on a link with this credit, and checks that the server detaches it. Each transfer has a
+/// delivery-id, the flag `more` and a payload.
+fn check_transfers(credit: u32, transfers: &[(u32, bool, &[u8])], condition: &str) {
+    let script = |peer: &mut Peer| {
+        peer.attach(1, Role::Sender, credit);
+        for &(delivery, more, payload) in transfers {
+            peer.transfer(1, delivery, more, payload);
+        }
+    };
+    check(script, ("detach", condition));
+}
+
 #[test]
 fn closes_the_connection_on_malformed_frames() {
     let raw = |bytes: &'static [u8]| move |peer: &mut Peer| peer.input.extend_from_slice(bytes);
@@ -128,64 +140,40 @@ fn ignores_frames_after_the_server_ended_a_session() {
 
 #[test]
 fn detaches_the_link_on_a_delivery_without_credit() {
-    let exceeded = ("detach", "amqp:link:transfer-limit-exceeded");
-    check(
-        |peer| {
-            peer.attach(1, Role::Sender, 1);
-            peer.transfer(1, 0, false, b"x");
-            peer.transfer(1, 1, false, b"x");
-        },
-        exceeded,
-    );
+    let exceeded = "amqp:link:transfer-limit-exceeded";
+    check_transfers(1, &[(0, false, b"x"), (1, false, b"x")], exceeded);
     check(
         |peer| {
             peer.write(3, Performative::Attach(Box::new(Peer::attach_frame(1, Role::Sender))));
             peer.transfer(1, 0, false, b"before the reply");
         },
-        exceeded,
+        ("detach", exceeded),
     );
 }
 
 #[test]
 fn detaches_the_link_on_an_oversized_message() {
-    let exceeded = ("detach", "amqp:link:message-size-exceeded");
-    check(
-        |peer| {
-            peer.attach(1, Role::Sender, 1);
-            peer.transfer(1, 0, false, &[0; 1001]);
-        },
-        exceeded,
-    );
-    check(
-        |peer| {
-            peer.attach(1, Role::Sender, 1);
-            peer.transfer(1, 0, true, &[0; 600]);
-            peer.transfer(1, 0, true, &[0; 401]);
-            peer.transfer(1, 0, false, &[0; 401]);
-        },
+    let exceeded = "amqp:link:message-size-exceeded";
+    check_transfers(1, &[(0, false, &[0; 1001])], exceeded);
+    check_transfers(
+        1,
+        &[(0, true, &[0; 600]), (0, true, &[0; 401]), (0, false, &[0; 401])],
         exceeded,
     );
 }
 
 #[test]
 fn detaches_the_link_on_malformed_deliveries() {
-    let invalid = ("detach", "amqp:invalid-field");
+    let invalid = "amqp:invalid-field";
     check(
         |peer| {
             peer.attach(1, Role::Sender, 10);
             let transfer = Transfer { handle: 1, ..Transfer::default() };
             peer.write(3, Performative::Transfer(transfer));
         },
-        invalid,
+        ("detach", invalid),
     );
-    check(
-        |peer| {
-            peer.attach(1, Role::Sender, 10);
-            peer.transfer(1, 0, true, b"begin");
-            peer.transfer(1, 1, false, b"another");
-        },
-        invalid,
-    );
+    check_transfers(10, &[(0, true, b"begin"), (1, false, b"another")], invalid);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use bytes::Bytes;
 
 use super::peer::Peer;
+use crate::amqp::client::grant;
 use crate::amqp::condition;
 use crate::amqp::event::{Event, SendError};
 use crate::amqp::limits::{PENDING_MAX, SESSION_WINDOW};
@@ -255,15 +256,7 @@ fn draining_uses_up_the_credit() {
     let mut peer = Peer::with_session(512, 100);
     let link = peer.attach(1, Role::Receiver, 0);
     peer.read();
-    let flow = Flow {
-        next_incoming_id: Some(0),
-        incoming_window: 10,
-        handle: Some(1),
-        delivery_count: Some(0),
-        link_credit: Some(7),
-        drain: true,
-        ..Flow::default()
-    };
+    let flow = Flow { incoming_window: 10, drain: true, ..grant(1, 0, 7) };
     peer.write(3, Performative::Flow(flow));
     assert_eq!(peer.events(), [Event::Sendable { link, drain: true }]);
     peer.connection.finish_drain(link);
