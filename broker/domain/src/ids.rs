@@ -68,6 +68,12 @@ impl IdentityId {
         Self { device, module: Some(module) }
     }
 
+    /// The id of the module as text; `None` for a device.
+    #[inline]
+    pub fn module_name(&self) -> Option<&str> {
+        self.module.as_ref().map(ModuleId::as_str)
+    }
+
     /// The path in SAS tokens and URLs: `devices/{id}`, or `devices/{id}/modules/{id}` for a module
     /// (device-protocols.md 1.2).
     pub fn path(&self) -> String {

@@ -1,13 +1,13 @@
 //! Sends cloud-to-device messages and tracks those without a PUBACK (device-protocols.md 2.10).
 
 use ironhub_domain::c2d::{Delivery as Locked, LockToken};
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::C2D_SHORT_NUMBERS;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::mqtt::device_topic::C2dTopic;
 use ironhub_wire::mqtt::encode;
 use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
 
-use super::d2c_message::Identity;
 use super::write_buffer::WriteBuffer;
 
 /// Maximum number of messages that were sent and are still in the queue (device-protocols.md 2.3).
@@ -50,7 +50,7 @@ impl C2dWindow {
     pub(super) fn write(
         &mut self,
         message: &Locked,
-        identity: &Identity,
+        identity: &IdentityId,
         qos: QoS,
         write_buffer: &mut WriteBuffer,
     ) -> WriteOutcome {
@@ -113,11 +113,11 @@ fn packet_id(sequence: u64) -> Option<PacketId> {
     PacketId::new(u16::try_from(short).ok()?)
 }
 
-fn topic(delivery: &Locked, identity: &Identity) -> String {
+fn topic(delivery: &Locked, identity: &IdentityId) -> String {
     let message = &delivery.message;
     let system = &delivery.message.system;
     let mut topic =
-        C2dTopic::new(identity.device.as_str(), identity.module(), system.to.as_deref());
+        C2dTopic::new(identity.device.as_str(), identity.module_name(), system.to.as_deref());
     let expires = UnixMs::iso8601(delivery.expires);
     let created = system.creation_time.map(UnixMs::iso8601);
     topic
@@ -143,8 +143,8 @@ mod tests {
 
     use super::*;
 
-    fn identity() -> Identity {
-        Identity { device: DeviceId::new("d").unwrap(), module: None }
+    fn identity() -> IdentityId {
+        IdentityId { device: DeviceId::new("d").unwrap(), module: None }
     }
 
     fn locked(sequence: u64, lock: u8) -> Locked {

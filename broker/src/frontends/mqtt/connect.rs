@@ -8,16 +8,15 @@ use ironhub_api::requests::device::Authenticate;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::is_same_host;
 use ironhub_domain::device_log::may_be_secret;
-use ironhub_domain::ids::{DeviceId, ModuleId};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_wire::mqtt::decode::decode;
 use ironhub_wire::mqtt::encode::{self, ConnackCode};
-use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, PACKET_BYTES_MAX, Parsed, next_frame};
+use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, PACKET_BYTES_MAX, next_frame};
 use ironhub_wire::mqtt::packet::{Connect, Packet, UnsupportedVersion};
 use ironhub_wire::mqtt::username::{self, Username, UsernameError};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
-use super::d2c_message::{self, Identity};
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::{Cause, connack_code};
@@ -26,7 +25,7 @@ use super::read_buffer::ReadBuffer;
 use super::renewal::Renewer;
 use super::session::MqttSession;
 use super::write_buffer::WriteBuffer;
-use super::{MqttContext, metrics, reports};
+use super::{MqttContext, d2c_message, metrics, reports};
 use crate::clock;
 use crate::device_log::Cause as LogCause;
 use crate::frontends::session::Inbox;
@@ -158,7 +157,7 @@ where
 
 /// The parts from which a session is created.
 pub(super) struct SessionParts {
-    pub(super) identity: Identity,
+    pub(super) identity: IdentityId,
     pub(super) will: Option<Box<ironhub_domain::event::D2cMessage>>,
     pub(super) device: DeviceSession,
     pub(super) inbox: Arc<Inbox>,
@@ -228,12 +227,12 @@ where
             return Err(Refusal::EndOfStream);
         }
         match next_frame(&mut input, CONNECT_BYTES_MAX) {
-            Ok(Parsed::Complete(frame)) => {
+            Ok(Some(frame)) => {
                 // The client may send more packets before it receives the CONNACK.
                 read_buffer.keep(&input, PACKET_BYTES_MAX);
                 return Ok(frame);
             }
-            Ok(Parsed::Incomplete) => read_buffer.keep(&input, CONNECT_BYTES_MAX),
+            Ok(None) => read_buffer.keep(&input, CONNECT_BYTES_MAX),
             Err(error) => return Err(Refusal::NotMqtt(error.to_string())),
         }
     }
@@ -246,7 +245,7 @@ async fn refuse_version_31(connect: &Connect<'_>, peer: &Peer, context: &MqttCon
         Ok(read) => read,
         Err(refusal) => return refusal,
     };
-    match context.router.call(Authenticate { identity: identity.id(), credentials }).await {
+    match context.router.call(Authenticate { identity, credentials }).await {
         Ok(_) => Refusal::version(3),
         Err(error) => Refusal::hub(&error),
     }
@@ -257,7 +256,7 @@ fn read<'a>(
     connect: &Connect<'a>,
     peer: &Peer,
     context: &MqttContext,
-) -> Result<(Username<'a>, Identity, Credentials), Refusal> {
+) -> Result<(Username<'a>, IdentityId, Credentials), Refusal> {
     let name = connect.username.ok_or_else(|| Refusal::invalid_name("the user name is missing"))?;
     let name = username::parse(name, connect.client_id).map_err(|error| match error {
         UsernameError::ClientId | UsernameError::ClientIdDiffers => {
@@ -266,7 +265,7 @@ fn read<'a>(
         UsernameError::Host | UsernameError::ModelIdTooLong(_) => Refusal::invalid_name(error),
     })?;
     check_host(name.host, context.router.hub_host())?;
-    let identity = Identity {
+    let identity = IdentityId {
         device: DeviceId::new(name.device).map_err(Refusal::invalid_name)?,
         module: name.module.map(ModuleId::new).transpose().map_err(Refusal::invalid_name)?,
     };
@@ -302,9 +301,8 @@ async fn log_in(
             }
         };
     let inbox: Arc<Inbox> = Arc::new(Inbox::default());
-    let id = identity.id();
     let request = ConnectRequest {
-        identity: id.clone(),
+        identity: identity.clone(),
         credentials,
         start: if connect.clean_session { SessionStart::Clean } else { SessionStart::Resume },
         model_id: name.model_id.map(|model_id| model_id.into_owned()),
@@ -323,11 +321,11 @@ async fn log_in(
     };
     let group = device.info().group;
     peer.login
-        .complete_in((&id).into(), group)
+        .complete_in((&identity).into(), group)
         .map_err(|error| Refusal::too_many_connections(&error))?;
     tracing::debug!(
         device = %identity.device,
-        module = identity.module(),
+        module = identity.module_name(),
         client = name.client_type.as_deref(),
         api_version = name.api_version.as_deref(),
         "MQTT session opened"

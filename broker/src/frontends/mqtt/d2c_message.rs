@@ -2,31 +2,15 @@
 
 use bytes::Bytes;
 use ironhub_domain::event::{AppProperty, D2cMessage, SystemProperties};
-use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::ids::IdentityId;
 use ironhub_wire::mqtt::hub_topic::parse_telemetry_topic;
 use ironhub_wire::mqtt::packet::{Publish, Will};
 use ironhub_wire::mqtt::property_bag::{Pair, pairs};
 
 use super::errors::{Cause, shorten};
 
-/// The identity of the connection.
-pub(super) struct Identity {
-    pub(super) device: DeviceId,
-    pub(super) module: Option<ModuleId>,
-}
-
-impl Identity {
-    pub(super) fn id(&self) -> IdentityId {
-        IdentityId { device: self.device.clone(), module: self.module.clone() }
-    }
-
-    pub(super) fn module(&self) -> Option<&str> {
-        self.module.as_ref().map(ModuleId::as_str)
-    }
-}
-
 /// Converts a PUBLISH and checks the limits.
-pub(super) fn message(publish: Publish<'_>, identity: &Identity) -> Result<D2cMessage, Cause> {
+pub(super) fn message(publish: Publish<'_>, identity: &IdentityId) -> Result<D2cMessage, Cause> {
     let mut message = parse_topic(publish.topic, identity)?;
     if publish.retain {
         add(&mut message, "mqtt-retain", "true");
@@ -41,7 +25,7 @@ pub(super) fn message(publish: Publish<'_>, identity: &Identity) -> Result<D2cMe
 
 /// Converts a will. Copies the data, because the will is kept until the connection ends and would otherwise keep the
 /// CONNECT in memory.
-pub(super) fn will(will: &Will<'_>, identity: &Identity) -> Result<D2cMessage, Cause> {
+pub(super) fn will(will: &Will<'_>, identity: &IdentityId) -> Result<D2cMessage, Cause> {
     let mut message = parse_topic(will.topic, identity)?;
     add(&mut message, "iothub-MessageType", "Will");
     if will.retain {
@@ -52,9 +36,9 @@ pub(super) fn will(will: &Will<'_>, identity: &Identity) -> Result<D2cMessage, C
     Ok(message)
 }
 
-fn parse_topic(text: &str, identity: &Identity) -> Result<D2cMessage, Cause> {
+fn parse_topic(text: &str, identity: &IdentityId) -> Result<D2cMessage, Cause> {
     let topic = parse_telemetry_topic(text).ok_or_else(|| Cause::UnknownTopic(shorten(text)))?;
-    if topic.device != identity.device.as_str() || topic.module != identity.module() {
+    if topic.device != identity.device.as_str() || topic.module != identity.module_name() {
         return Err(Cause::OtherIdentity(shorten(text)));
     }
     let mut message = D2cMessage::default();
@@ -113,16 +97,17 @@ fn slot<'a>(system: &'a mut SystemProperties, key: &str) -> Option<&'a mut Optio
 
 #[cfg(test)]
 mod tests {
+    use ironhub_domain::ids::{DeviceId, ModuleId};
     use ironhub_wire::mqtt::packet::{Delivery, QoS};
 
     use super::*;
 
-    fn identity(text: &str) -> Identity {
+    fn identity(text: &str) -> IdentityId {
         let (device, module) = match text.split_once('/') {
             Some((device, module)) => (device, Some(ModuleId::new(module).unwrap())),
             None => (text, None),
         };
-        Identity { device: DeviceId::new(device).unwrap(), module }
+        IdentityId { device: DeviceId::new(device).unwrap(), module }
     }
 
     fn publish(topic: &str) -> Publish<'_> {

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{Delivery as Locked, LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::method::MethodAnswer;
 use ironhub_wire::mqtt::decode::Filters;
 use ironhub_wire::mqtt::device_topic::{
@@ -18,7 +19,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::c2d_window::{C2dWindow, WINDOW, WriteOutcome};
-use super::d2c_message::Identity;
 use super::renewal::{self, Renewer};
 use super::requests::{Request, Requests, SubscriptionAck, publish_at_most_once};
 use super::subscriptions::Subscriptions;
@@ -57,7 +57,7 @@ impl Downlink {
     pub(super) fn new(
         persistent: bool,
         resumed: Option<&StoredSession>,
-        identity: &Identity,
+        identity: &IdentityId,
         now: Instant,
     ) -> Self {
         let subscriptions =
@@ -104,20 +104,20 @@ impl Downlink {
         &mut self,
         id: PacketId,
         filters: Filters<'_>,
-        identity: &Identity,
+        identity: &IdentityId,
         device: &DeviceSession,
         write_buffer: &mut WriteBuffer,
     ) {
         let before = self.subscriptions.clone();
         let name = identity.device.as_str();
-        let module = identity.module();
+        let module = identity.module_name();
         let mut requested = Subscriptions::default();
         let codes = filters
             .map(|(filter, qos)| {
                 requested.add(filter, qos, name, module);
                 let granted = self.subscriptions.add(filter, qos, name, module);
                 if granted.is_none() {
-                    super::reports::record_subscription(filter, identity.id());
+                    super::reports::record_subscription(filter, identity.clone());
                 }
                 granted
             })
@@ -138,13 +138,13 @@ impl Downlink {
         &mut self,
         id: PacketId,
         filters: Filters<'_>,
-        identity: &Identity,
+        identity: &IdentityId,
         device: &DeviceSession,
         write_buffer: &mut WriteBuffer,
     ) {
         let before = self.subscriptions.clone();
         let name = identity.device.as_str();
-        let module = identity.module();
+        let module = identity.module_name();
         filters.for_each(|(filter, _)| self.subscriptions.remove(filter, name, module));
         self.apply_subscriptions(
             &before,
@@ -159,7 +159,7 @@ impl Downlink {
         &mut self,
         before: &Subscriptions,
         ack: SubscriptionAck,
-        identity: &Identity,
+        identity: &IdentityId,
         device: &DeviceSession,
         write_buffer: &mut WriteBuffer,
     ) {
@@ -253,7 +253,7 @@ impl Downlink {
         &mut self,
         cx: &mut Context<'_>,
         device: &DeviceSession,
-        identity: &Identity,
+        identity: &IdentityId,
         inbox: &Inbox,
         write_buffer: &mut WriteBuffer,
     ) -> Result<(), HubError> {
@@ -293,7 +293,7 @@ impl Downlink {
         Ok(())
     }
 
-    fn push(&mut self, push: Push, identity: &Identity, write_buffer: &mut WriteBuffer) {
+    fn push(&mut self, push: Push, identity: &IdentityId, write_buffer: &mut WriteBuffer) {
         match push {
             Push::C2d(messages) => {
                 messages.iter().for_each(|message| self.send(message, identity, write_buffer));
@@ -317,7 +317,7 @@ impl Downlink {
         }
     }
 
-    fn send(&mut self, message: &Locked, identity: &Identity, write_buffer: &mut WriteBuffer) {
+    fn send(&mut self, message: &Locked, identity: &IdentityId, write_buffer: &mut WriteBuffer) {
         // The message was sent before the client unsubscribed, and its lock was already released.
         let Some(qos) = self.subscriptions.c2d() else { return };
         let how = match self.c2d_window.write(message, identity, qos, write_buffer) {

@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 use ironhub_domain::event::D2cMessage;
+use ironhub_domain::ids::IdentityId;
 use ironhub_wire::mqtt::decode::{Filters, decode};
 use ironhub_wire::mqtt::device_topic::parse_iothub_topic;
 use ironhub_wire::mqtt::encode;
-use ironhub_wire::mqtt::framer::{PACKET_BYTES_MAX, PacketType, Parsed, next_frame};
+use ironhub_wire::mqtt::framer::{PACKET_BYTES_MAX, PacketType, next_frame};
 use ironhub_wire::mqtt::packet::{Delivery, Packet, Publish};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::d2c_message::{self, Identity};
+use super::d2c_message;
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::{Cause, shorten};
@@ -52,7 +53,7 @@ impl Batch {
 
 /// The parts of a session that packets change.
 pub(super) struct Packets<'a> {
-    pub(super) identity: &'a Identity,
+    pub(super) identity: &'a IdentityId,
     pub(super) device: &'a DeviceSession,
     pub(super) downlink: &'a mut Downlink,
     pub(super) pending_acks: &'a mut PendingAcks,
@@ -75,7 +76,7 @@ enum Published {
 impl Packets<'_> {
     /// Processes all complete packets of `input`. After an error, the batch contains the messages before it.
     pub(super) fn take(&mut self, input: &mut Bytes) -> Result<(), Cause> {
-        while let Parsed::Complete(frame) = next_frame(input, PACKET_BYTES_MAX)? {
+        while let Some(frame) = next_frame(input, PACKET_BYTES_MAX)? {
             if frame.kind == PacketType::Publish && self.batch.messages.is_empty() {
                 // Estimates the number of messages, because the packets of a read usually have similar sizes.
                 let similar = input.len() / (frame.body.len() + 2);

@@ -14,7 +14,7 @@ use ironhub_domain::provisioning::device_api::DeviceAction;
 use ironhub_wire::mqtt::decode::decode;
 use ironhub_wire::mqtt::encode::{self, ConnackCode};
 use ironhub_wire::mqtt::filter::matches;
-use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, Parsed, next_frame};
+use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, next_frame};
 use ironhub_wire::mqtt::packet::{Delivery, Packet, PacketId, Publish, QoS};
 use ironhub_wire::provisioning::{RegistrationPath, RequestTopic};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
@@ -129,7 +129,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
             }
             // A request may wait for seconds, and must not keep the buffer of the thread.
             input = Bytes::copy_from_slice(&input);
-            while let Parsed::Complete(frame) =
+            while let Some(frame) =
                 next_frame(&mut input, CONNECT_BYTES_MAX).map_err(io::Error::other)?
             {
                 match decode(&frame).map_err(io::Error::other)? {

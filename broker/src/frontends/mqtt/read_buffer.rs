@@ -10,7 +10,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use ironhub_wire::mqtt::framer::{Parsed, packet_size};
+use ironhub_wire::mqtt::framer::packet_size;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// Maximum size of a read.
@@ -68,8 +68,8 @@ impl ReadBuffer {
     /// Keeps the data after the last complete packet. `limit` is the maximum size of a packet.
     pub(super) fn keep(&mut self, rest: &[u8], limit: usize) {
         self.wanted = match packet_size(rest, limit) {
-            Ok(Parsed::Complete(size)) => size,
-            Ok(Parsed::Incomplete) => rest.len() + 1,
+            Ok(Some(size)) => size,
+            Ok(None) => rest.len() + 1,
             // The next call of `next_frame` reports the error.
             Err(_) => 0,
         };
@@ -139,7 +139,7 @@ mod tests {
             if input.is_empty() {
                 break;
             }
-            while let Parsed::Complete(frame) = next_frame(&mut input, LIMIT).unwrap() {
+            while let Some(frame) = next_frame(&mut input, LIMIT).unwrap() {
                 bodies.push(frame.body.len());
             }
             read_buffer.keep(&input, LIMIT);

@@ -6,13 +6,12 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::device_log::Client;
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::provisioning::RefusalCause;
 use ironhub_domain::provisioning::device_api::{chain_json, error_json};
 use ironhub_wire::mqtt::device_topic::credentials_response_topic;
 use serde_json::json;
 
-use super::d2c_message::Identity;
 use crate::clock;
 use crate::net::Peer;
 use crate::router::Router;
@@ -31,7 +30,7 @@ pub(super) struct Renewer {
 
 impl Renewer {
     /// Returns `None` for all other connections, and for modules.
-    pub(super) fn new(identity: &Identity, peer: &Peer, router: &Router) -> Option<Box<Self>> {
+    pub(super) fn new(identity: &IdentityId, peer: &Peer, router: &Router) -> Option<Box<Self>> {
         let certificate = peer.certificate.as_ref().filter(|_| identity.module.is_none());
         let certificate = certificate.filter(|certificate| router.has_issued(certificate))?.clone();
         let device = identity.device.clone();

@@ -27,7 +27,6 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
 use super::connect::SessionParts;
-use super::d2c_message::Identity;
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
 use super::errors::Cause;
@@ -65,7 +64,7 @@ pub(super) struct MqttSession<S> {
     deadlines: Deadlines,
     fault_injection: bool,
     reading: bool,
-    identity: Identity,
+    identity: IdentityId,
     device: DeviceSession,
     inbox: Arc<Inbox>,
     will: Option<Box<D2cMessage>>,
@@ -120,7 +119,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     }
 
     pub(super) fn identity(&self) -> IdentityId {
-        self.identity.id()
+        self.identity.clone()
     }
 
     pub(super) async fn run(&mut self) -> Cause {

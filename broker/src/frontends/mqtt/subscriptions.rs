@@ -1,11 +1,11 @@
 //! The subscriptions of a connection, which can be stored for the next connection (device-protocols.md 2.5, 2.8).
 
 use ironhub_domain::device::{FilterKind, StoredSession, Subscription as Stored};
+use ironhub_domain::ids::IdentityId;
 use ironhub_wire::mqtt::filter::TopicSet;
 use ironhub_wire::mqtt::hub_topic::{Subscription, parse_filter};
 use ironhub_wire::mqtt::packet::QoS;
 
-use super::d2c_message::Identity;
 use crate::router::request::Features;
 
 use ironhub_domain::limits::FILTER_BYTES_MAX;
@@ -17,21 +17,21 @@ pub(super) struct Subscriptions(Vec<(Subscription, QoS)>);
 
 impl Subscriptions {
     /// Restores stored subscriptions. Filters that this version does not support are omitted.
-    pub(super) fn resume(stored: &StoredSession, identity: &Identity) -> Self {
+    pub(super) fn resume(stored: &StoredSession, identity: &IdentityId) -> Self {
         let known = stored.subscriptions.iter().filter_map(|stored| {
             let qos = if stored.qos == 0 { QoS::AtMostOnce } else { QoS::AtLeastOnce };
             let subscription =
-                parse_filter(&stored.filter, identity.device.as_str(), identity.module());
+                parse_filter(&stored.filter, identity.device.as_str(), identity.module_name());
             subscription.map(|subscription| (subscription, qos))
         });
         Self(known.collect())
     }
 
     /// The subscriptions in the form in which they are stored.
-    pub(super) fn to_stored(&self, identity: &Identity) -> StoredSession {
+    pub(super) fn to_stored(&self, identity: &IdentityId) -> StoredSession {
         let subscriptions = self.0.iter().map(|(subscription, qos)| Stored {
             kind: kind(subscription),
-            filter: subscription.filter(identity.device.as_str(), identity.module()),
+            filter: subscription.filter(identity.device.as_str(), identity.module_name()),
             qos: qos.bits(),
         });
         StoredSession { subscriptions: subscriptions.collect() }
@@ -162,7 +162,7 @@ mod tests {
         shown.extend(features.desired.then(|| "desired".to_owned()));
         assert_eq!(shown.join(" "), expected, "{filters:?}");
         let module = module.map(|module| ModuleId::new(module).unwrap());
-        let identity = Identity { device: DeviceId::new("d").unwrap(), module };
+        let identity = IdentityId { device: DeviceId::new("d").unwrap(), module };
         let resumed = Subscriptions::resume(&subscriptions.to_stored(&identity), &identity);
         assert_eq!(resumed, subscriptions, "restored subscriptions are equal");
     }

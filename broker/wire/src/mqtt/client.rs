@@ -175,13 +175,13 @@ fn read(first: u8, body: Bytes) -> Result<HubPacket, HubPacketError> {
 mod tests {
     use super::super::decode::decode;
     use super::super::encode;
-    use super::super::framer::{Parsed, next_frame};
+    use super::super::framer::next_frame;
     use super::super::packet::Packet;
     use super::*;
 
     fn frame(bytes: BytesMut) -> Frame {
         match next_frame(&mut bytes.freeze(), PACKET_BYTES_MAX) {
-            Ok(Parsed::Complete(frame)) => frame,
+            Ok(Some(frame)) => frame,
             other => panic!("{other:?}"),
         }
     }

@@ -8,24 +8,17 @@ use super::packet::{Delivery, PacketId, QoS};
 /// after them (device-protocols.md 2.2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConnackCode {
-    /// Code 0.
-    Accepted,
-    /// Code 1.
-    UnacceptableProtocol,
-    /// Code 3. Clients try again later.
-    ServerUnavailable,
-    /// Code 5. The credentials, the client id or the user name are wrong.
-    NotAuthorized,
+    Accepted = 0,
+    UnacceptableProtocol = 1,
+    /// Clients try again later.
+    ServerUnavailable = 3,
+    /// The credentials, the client id or the user name are wrong.
+    NotAuthorized = 5,
 }
 
 /// Ignores `session_present` unless the code is [`ConnackCode::Accepted`] (MQTT 3.1.1 3.2.2.2).
 pub fn connack(out: &mut impl BufMut, code: ConnackCode, session_present: bool) {
-    let code = match code {
-        ConnackCode::Accepted => 0,
-        ConnackCode::UnacceptableProtocol => 1,
-        ConnackCode::ServerUnavailable => 3,
-        ConnackCode::NotAuthorized => 5,
-    };
+    let code = code as u8;
     out.put_slice(&[0x20, 2, u8::from(session_present && code == 0), code]);
 }
 

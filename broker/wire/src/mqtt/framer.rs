@@ -12,13 +12,6 @@ pub const PACKET_BYTES_MAX: usize = 262_144 + 65_535 + 16;
 /// for the will message, and 32 KiB for all other fields.
 pub const CONNECT_BYTES_MAX: usize = 65_537 + 32 * 1024;
 
-/// The result of parsing a buffer that may end within a packet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Parsed<T> {
-    Complete(T),
-    Incomplete,
-}
-
 /// An invalid fixed header. The connection must close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
@@ -59,22 +52,19 @@ pub struct Frame {
 
 /// Returns the size of the first packet in `bytes`, as soon as its header is complete. `limit` is the largest allowed
 /// size.
-pub fn packet_size(bytes: &[u8], limit: usize) -> Result<Parsed<usize>, FrameError> {
-    match header(bytes, limit)? {
-        Parsed::Complete(header) => Ok(Parsed::Complete(header.size + header.body)),
-        Parsed::Incomplete => Ok(Parsed::Incomplete),
-    }
+pub fn packet_size(bytes: &[u8], limit: usize) -> Result<Option<usize>, FrameError> {
+    Ok(header(bytes, limit)?.map(|header| header.size + header.body))
 }
 
-/// Removes the first packet from `buffer`. Leaves `buffer` unchanged if the packet is incomplete.
-pub fn next_frame(buffer: &mut Bytes, limit: usize) -> Result<Parsed<Frame>, FrameError> {
-    let Parsed::Complete(header) = header(buffer, limit)? else { return Ok(Parsed::Incomplete) };
+/// Removes the first packet from `buffer`. Returns `None` and leaves `buffer` unchanged if the packet is incomplete.
+pub fn next_frame(buffer: &mut Bytes, limit: usize) -> Result<Option<Frame>, FrameError> {
+    let Some(header) = header(buffer, limit)? else { return Ok(None) };
     if buffer.len() < header.size + header.body {
-        return Ok(Parsed::Incomplete);
+        return Ok(None);
     }
     buffer.advance(header.size);
     let body = buffer.split_to(header.body);
-    Ok(Parsed::Complete(Frame { kind: header.kind, flags: header.flags, body }))
+    Ok(Some(Frame { kind: header.kind, flags: header.flags, body }))
 }
 
 struct Header {
@@ -84,19 +74,19 @@ struct Header {
     body: usize,
 }
 
-fn header(bytes: &[u8], limit: usize) -> Result<Parsed<Header>, FrameError> {
-    let Some(&first) = bytes.first() else { return Ok(Parsed::Incomplete) };
+fn header(bytes: &[u8], limit: usize) -> Result<Option<Header>, FrameError> {
+    let Some(&first) = bytes.first() else { return Ok(None) };
     let (kind, flags) = first_byte(first)?;
     let mut body = 0;
     for at in 0..4 {
-        let Some(&byte) = bytes.get(1 + at) else { return Ok(Parsed::Incomplete) };
+        let Some(&byte) = bytes.get(1 + at) else { return Ok(None) };
         body |= usize::from(byte & 0x7f) << (7 * at);
         let size = 2 + at;
         if size + body > limit {
             return Err(FrameError::TooLarge { size: size + body, max: limit });
         }
         if byte & 0x80 == 0 {
-            return Ok(Parsed::Complete(Header { kind, flags, size, body }));
+            return Ok(Some(Header { kind, flags, size, body }));
         }
     }
     Err(FrameError::Length)

@@ -12,11 +12,11 @@ pub type PacketId = NonZeroU16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QoS {
     /// QoS 0.
-    AtMostOnce,
+    AtMostOnce = 0,
     /// QoS 1.
-    AtLeastOnce,
+    AtLeastOnce = 1,
     /// QoS 2, which the hub does not support (device-protocols.md 2.7).
-    ExactlyOnce,
+    ExactlyOnce = 2,
 }
 
 impl QoS {
@@ -31,11 +31,7 @@ impl QoS {
     }
 
     pub fn bits(self) -> u8 {
-        match self {
-            Self::AtMostOnce => 0,
-            Self::AtLeastOnce => 1,
-            Self::ExactlyOnce => 2,
-        }
+        self as u8
     }
 }
 
@@ -114,14 +110,4 @@ pub enum Delivery {
     AtMostOnce,
     AtLeastOnce(PacketId),
     ExactlyOnce(PacketId),
-}
-
-impl Delivery {
-    pub fn qos(self) -> QoS {
-        match self {
-            Self::AtMostOnce => QoS::AtMostOnce,
-            Self::AtLeastOnce(_) => QoS::AtLeastOnce,
-            Self::ExactlyOnce(_) => QoS::ExactlyOnce,
-        }
-    }
 }

@@ -4,7 +4,7 @@
 
 use bytes::{Bytes, BytesMut};
 use ironhub_wire::mqtt::decode::decode;
-use ironhub_wire::mqtt::framer::{Frame, FrameError, Parsed, next_frame, packet_size};
+use ironhub_wire::mqtt::framer::{Frame, FrameError, next_frame, packet_size};
 use ironhub_wire::mqtt::hub_topic::{parse_filter, parse_telemetry_topic};
 use ironhub_wire::mqtt::packet::{Packet, Publish};
 use ironhub_wire::mqtt::{encode, property_bag, username};
@@ -35,11 +35,11 @@ fn frames(bytes: &[u8], piece: usize) -> (Vec<Frame>, Result<usize, FrameError>)
             let size = packet_size(&input, LIMIT);
             let before = input.len();
             match next_frame(&mut input, LIMIT) {
-                Ok(Parsed::Complete(frame)) => {
-                    assert_eq!(size, Ok(Parsed::Complete(before - input.len())));
+                Ok(Some(frame)) => {
+                    assert_eq!(size, Ok(Some(before - input.len())));
                     frames.push(frame);
                 }
-                Ok(Parsed::Incomplete) => break,
+                Ok(None) => break,
                 Err(error) => return (frames, Err(error)),
             }
         }
@@ -87,8 +87,6 @@ fn encoded_body(publish: &Publish<'_>) -> Bytes {
     encode::publish_header(&mut out, topic, *delivery, *dup, *retain, payload.len()).unwrap();
     out.extend_from_slice(payload);
     let mut out = Bytes::from(out);
-    let Ok(Parsed::Complete(frame)) = next_frame(&mut out, LIMIT + 8) else {
-        panic!("cannot read it")
-    };
+    let Ok(Some(frame)) = next_frame(&mut out, LIMIT + 8) else { panic!("cannot read it") };
     frame.body
 }

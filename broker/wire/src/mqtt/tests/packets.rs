@@ -3,7 +3,7 @@
 use super::bytes::bytes;
 use crate::mqtt::decode::decode;
 use crate::mqtt::encode::{self, ConnackCode};
-use crate::mqtt::framer::{PACKET_BYTES_MAX, Parsed, next_frame};
+use crate::mqtt::framer::{PACKET_BYTES_MAX, next_frame};
 use crate::mqtt::packet::{
     Connect, Delivery, Packet, PacketId, Publish, QoS, UnsupportedVersion, Will,
 };
@@ -14,7 +14,7 @@ fn id(id: u16) -> PacketId {
 
 fn check(script: &str, expected: &Packet<'_>) {
     let mut buffer = bytes(script).into();
-    let Parsed::Complete(frame) = next_frame(&mut buffer, PACKET_BYTES_MAX).unwrap() else {
+    let Some(frame) = next_frame(&mut buffer, PACKET_BYTES_MAX).unwrap() else {
         panic!("{script}: incomplete");
     };
     assert!(buffer.is_empty(), "{script}: {} bytes left", buffer.len());
@@ -127,14 +127,14 @@ fn decodes_puback_and_disconnect() {
 #[test]
 fn keeps_the_order_of_filters() {
     let mut buffer = bytes("82 0b 00 09 00 01 'a' 01 00 02 'b#' 02").into();
-    let Ok(Parsed::Complete(frame)) = next_frame(&mut buffer, 100) else { panic!("no frame") };
+    let Ok(Some(frame)) = next_frame(&mut buffer, 100) else { panic!("no frame") };
     let Ok(Packet::Subscribe { id: given, filters }) = decode(&frame) else { panic!("no packet") };
     assert_eq!(given, id(9));
     let filters: Vec<_> = filters.collect();
     assert_eq!(filters, [("a", QoS::AtLeastOnce), ("b#", QoS::ExactlyOnce)]);
 
     let mut buffer = bytes("a2 08 00 09 00 01 'a' 00 01 'b'").into();
-    let Ok(Parsed::Complete(frame)) = next_frame(&mut buffer, 100) else { panic!("no frame") };
+    let Ok(Some(frame)) = next_frame(&mut buffer, 100) else { panic!("no frame") };
     let Ok(Packet::Unsubscribe { filters, .. }) = decode(&frame) else { panic!("no packet") };
     assert_eq!(filters.map(|(filter, _)| filter).collect::<Vec<_>>(), ["a", "b"]);
 }

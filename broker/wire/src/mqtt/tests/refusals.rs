@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::bytes::bytes;
 use super::client;
 use crate::mqtt::decode::{DecodeError, decode};
-use crate::mqtt::framer::{FrameError, Parsed, next_frame, packet_size};
+use crate::mqtt::framer::{FrameError, next_frame, packet_size};
 
 const LIMIT: usize = 300;
 
@@ -32,7 +32,7 @@ fn rejects_an_invalid_first_byte_immediately() {
 fn rejects_a_large_packet_before_its_body_arrives() {
     check_frame("30 aa 02", FrameError::TooLarge { size: 301, max: LIMIT });
     check_frame("30 ff ff", FrameError::TooLarge { size: 16386, max: LIMIT });
-    assert_eq!(packet_size(&bytes("30 a9 02"), LIMIT), Ok(Parsed::Complete(300)));
+    assert_eq!(packet_size(&bytes("30 a9 02"), LIMIT), Ok(Some(300)));
 }
 
 #[test]
@@ -42,14 +42,9 @@ fn rejects_a_remaining_length_of_five_bytes() {
 }
 
 fn check_decode(script: &str, expected: DecodeError) {
-    let mut packet = client::packet(0, &[]);
-    packet.clear();
     let (first, body) = script.split_once(' ').unwrap_or((script, ""));
-    packet.extend(client::packet(u8::from_str_radix(first, 16).unwrap(), &bytes(body)));
-    let mut buffer = packet.into();
-    let Parsed::Complete(frame) = next_frame(&mut buffer, LIMIT).unwrap() else {
-        panic!("{script}")
-    };
+    let mut buffer = client::packet(u8::from_str_radix(first, 16).unwrap(), &bytes(body)).into();
+    let Some(frame) = next_frame(&mut buffer, LIMIT).unwrap() else { panic!("{script}") };
     assert_eq!(decode(&frame), Err(expected), "{script}");
 }
 

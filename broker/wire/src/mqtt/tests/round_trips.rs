@@ -8,14 +8,12 @@ use proptest::prelude::*;
 use super::client;
 use crate::mqtt::decode::decode;
 use crate::mqtt::encode;
-use crate::mqtt::framer::{Frame, FrameError, PACKET_BYTES_MAX, Parsed, next_frame};
+use crate::mqtt::framer::{Frame, FrameError, PACKET_BYTES_MAX, next_frame};
 use crate::mqtt::packet::{Connect, Delivery, Packet, PacketId, Publish, QoS, Will};
 
 fn read(bytes: Vec<u8>, check: impl FnOnce(Packet<'_>)) {
     let mut buffer = Bytes::from(bytes);
-    let Ok(Parsed::Complete(frame)) = next_frame(&mut buffer, PACKET_BYTES_MAX) else {
-        panic!("no frame")
-    };
+    let Ok(Some(frame)) = next_frame(&mut buffer, PACKET_BYTES_MAX) else { panic!("no frame") };
     assert!(buffer.is_empty());
     check(decode(&frame).unwrap());
 }
@@ -32,8 +30,8 @@ fn frames(bytes: &[u8], cuts: &[usize]) -> (Vec<Frame>, Result<usize, FrameError
         let mut input = buffer.split().freeze();
         loop {
             match next_frame(&mut input, 300) {
-                Ok(Parsed::Complete(frame)) => frames.push(frame),
-                Ok(Parsed::Incomplete) => break,
+                Ok(Some(frame)) => frames.push(frame),
+                Ok(None) => break,
                 Err(error) => return (frames, Err(error)),
             }
         }
