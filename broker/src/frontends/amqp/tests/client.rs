@@ -1,13 +1,16 @@
 //! Test steps on top of [`Frames`]. They panic instead of returning errors.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ironhub_client::amqp::Frames;
 use ironhub_wire::amqp::client::{attach, attach_at, grant, transfer};
 use ironhub_wire::amqp::codec::Compound;
-use ironhub_wire::amqp::frame::AMQP_HEADER;
+use ironhub_wire::amqp::frame::{AMQP_HEADER, FrameKind, SASL_HEADER, put_frame};
 use ironhub_wire::amqp::message::MessageBuilder;
-use ironhub_wire::amqp::performative::{Attach, Begin, Open, Performative, Transfer};
-use ironhub_wire::amqp::{Map, Message, MessageId, Properties, Role, Text, Value};
+use ironhub_wire::amqp::performative::{
+    Attach, Begin, Detach, Disposition, Open, Performative, Transfer,
+};
+use ironhub_wire::amqp::sasl::{SaslCode, SaslFrame};
+use ironhub_wire::amqp::{Message, MessageId, Properties, Role, Symbol, Text, Value};
 use tokio::io::DuplexStream;
 
 use crate::client::sas::{KeyForm, token};
@@ -35,30 +38,41 @@ impl Client {
         self.frames.into_stream()
     }
 
+    /// Selects a mechanism and returns the SASL outcome.
+    pub async fn sasl(&mut self, mechanism: &str, response: Option<&[u8]>) -> SaslCode {
+        self.raw(&SASL_HEADER).await;
+        let init = SaslFrame::Init {
+            mechanism: Symbol::lossy(mechanism),
+            initial_response: response.map(Bytes::copy_from_slice),
+            hostname: None,
+        };
+        let mut out = BytesMut::new();
+        put_frame(&mut out, FrameKind::Sasl, 0, |out| init.encode(out));
+        self.raw(&out).await;
+        assert_eq!(self.header().await, SASL_HEADER);
+        let SaslFrame::Mechanisms(offered) = SaslFrame::decode(&self.frame().await).unwrap() else {
+            panic!("mechanisms");
+        };
+        for name in ["MSSBCBS", "ANONYMOUS", "PLAIN", "EXTERNAL"] {
+            assert!(offered.iter().any(|offered| *offered == name), "{name}");
+        }
+        match SaslFrame::decode(&self.frame().await).unwrap() {
+            SaslFrame::Outcome { code, .. } => code,
+            other => panic!("an outcome, not {other:?}"),
+        }
+    }
+
+    pub async fn sasl_plain(&mut self, user: &str, password: &str) -> SaslCode {
+        self.sasl("PLAIN", Some(format!("\0{user}\0{password}").as_bytes())).await
+    }
+
     pub async fn open(&mut self) {
+        self.open_with(Open::default()).await;
+    }
+
+    /// Opens the connection and begins a session.
+    pub async fn open_with(&mut self, open: Open) {
         self.raw(&AMQP_HEADER).await;
-        self.open_frames().await;
-    }
-
-    /// Returns the data after the protocol header.
-    pub async fn open_frames(&mut self) {
-        self.begin(Open::default()).await;
-    }
-
-    /// Like [`Client::open`], with this maximum frame size.
-    pub async fn open_with_frames(&mut self, bytes: u32) {
-        self.raw(&AMQP_HEADER).await;
-        self.begin(Open { max_frame_size: Some(bytes), ..Open::default() }).await;
-    }
-
-    /// Like [`Client::open`], with this user agent.
-    pub async fn open_as(&mut self, agent: &'static str) {
-        self.raw(&AMQP_HEADER).await;
-        let properties = Map::default().with("user-agent", Value::string(agent));
-        self.begin(Open { properties: Some(properties), ..Open::default() }).await;
-    }
-
-    async fn begin(&mut self, open: Open) {
         self.write(0, Performative::Open(Box::new(open)), b"").await;
         let window = 10_000;
         let begin = Begin { incoming_window: window, outgoing_window: window, ..Begin::default() };
@@ -101,13 +115,40 @@ impl Client {
         }
     }
 
+    /// Skips frames until the attach of a link.
+    pub async fn next_attach(&mut self, handle: u32) -> Box<Attach> {
+        loop {
+            if let Performative::Attach(attach) = self.read().await.0
+                && attach.handle == handle
+            {
+                return attach;
+            }
+        }
+    }
+
+    pub async fn next_transfer(&mut self) -> (Transfer, Bytes) {
+        loop {
+            if let (Performative::Transfer(transfer), payload) = self.read().await {
+                return (transfer, payload);
+            }
+        }
+    }
+
+    pub async fn next_disposition(&mut self) -> Disposition {
+        loop {
+            if let Performative::Disposition(disposition) = self.read().await.0 {
+                return disposition;
+            }
+        }
+    }
+
     /// Waits for the end of the stream and returns the remaining bytes.
     pub async fn ended(&mut self) -> Vec<u8> {
         self.frames.read_to_end().await.expect("reads")
     }
 
-    /// Returns the condition of the next detach, end or close, and skips other frames.
-    pub async fn fault(&mut self) -> (&'static str, String) {
+    /// Returns the next detach, end or close with its condition, such as `detach amqp:not-found`. Skips other frames.
+    pub async fn fault(&mut self) -> String {
         loop {
             let (kind, error) = match self.read().await.0 {
                 Performative::Detach(detach) if !is_forced(&detach.error) => {
@@ -118,7 +159,7 @@ impl Client {
                 Performative::Close(close) => ("close", close.error),
                 _ => continue,
             };
-            return (kind, error.map(|e| e.condition.to_string()).unwrap_or_default());
+            return format!("{kind} {}", error.map(|error| error.condition).unwrap_or_default());
         }
     }
 
@@ -130,6 +171,11 @@ impl Client {
         let name = Text::from(format!("link-{}", attach.handle));
         let attach = Attach { name, ..attach };
         self.write(CHANNEL, Performative::Attach(Box::new(attach)), b"").await;
+    }
+
+    pub async fn detach(&mut self, handle: u32) {
+        let detach = Detach { handle, closed: true, error: None };
+        self.write(CHANNEL, Performative::Detach(detach), b"").await;
     }
 
     /// Attaches a receiver to partition 0 or another address, with a selector filter.

@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ironhub_domain::auth::PeerCertificate;
 use ironhub_domain::hub_settings::HubSettings;
@@ -11,7 +12,7 @@ use tokio::sync::watch;
 use super::client::Client;
 use super::event_log::Events;
 use crate::frontends::amqp::{AmqpContext, AmqpOptions, serve};
-use crate::hub::test_hub::{Disks, HOST, TestHub};
+use crate::hub::test_hub::{Disks, HOST, TestHub, run};
 use crate::net::Peer;
 use crate::router::probe::Probe;
 
@@ -25,12 +26,21 @@ pub struct Frontend {
 }
 
 impl Frontend {
+    /// Runs a test with a frontend that has the default options.
+    pub fn run(test: impl AsyncFnOnce(Self)) {
+        run(|| async { test(Self::new().await).await });
+    }
+
     pub async fn new() -> Self {
         Self::with_options(|_| {}).await
     }
 
     pub async fn with_options(change: impl FnOnce(&mut AmqpOptions)) -> Self {
         Self::start(|_| {}, change).await
+    }
+
+    pub async fn with_handshake_timeout(timeout: Duration) -> Self {
+        Self::with_options(|options| options.handshake_timeout = timeout).await
     }
 
     pub async fn with_settings(change: impl FnOnce(&mut HubSettings)) -> Self {
@@ -76,15 +86,26 @@ impl Frontend {
 
     /// Opens a connection and a session, without a token.
     pub async fn connect(&self) -> Client {
-        let mut client = Client::new(self.stream(1024 * 1024));
+        self.connect_with(1024 * 1024).await
+    }
+
+    /// The same with this buffer size of the stream.
+    pub async fn connect_with(&self, capacity: usize) -> Client {
+        let mut client = Client::new(self.stream(capacity));
         client.open().await;
+        client
+    }
+
+    /// Opens a connection with links 0 and 1 to `$cbs`, without a token.
+    pub async fn connect_cbs(&self) -> Client {
+        let mut client = self.connect().await;
+        client.open_cbs().await;
         client
     }
 
     /// Opens a connection with a token that has all permissions.
     pub async fn connect_owner(&self) -> Client {
-        let mut client = self.connect().await;
-        client.open_cbs().await;
+        let mut client = self.connect_cbs().await;
         assert_eq!(client.put_token(HOST, "iothubowner", 3600).await, 200);
         client
     }

@@ -1,7 +1,8 @@
 //! Memory limits of a connection (`docs/reference/limits.md`), which are lower before login.
 
 use bytes::{Bytes, BytesMut};
-use ironhub_wire::amqp::frame::{FrameKind, next_frame, put_frame};
+use ironhub_wire::amqp::client::{put_performative, put_token};
+use ironhub_wire::amqp::frame::next_frame;
 use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::performative::{Attach, Begin, Performative, Transfer};
 use ironhub_wire::amqp::{MessageId, Properties, Role, Source, Target, Text, Value};
@@ -10,25 +11,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::client::{CHANNEL, Client};
 use super::frontend::Frontend;
 use crate::client::sas::{KeyForm, token};
-use crate::hub::test_hub::{HOST, POLICY_KEY, run};
+use crate::hub::test_hub::{HOST, POLICY_KEY};
 use crate::net::budget::{ANONYMOUS_BYTES, CLIENT_BYTES};
 
 /// Memory that most attacks use in each step.
 const LARGE: usize = 30_000;
 
+/// A small stream buffer, so that the hub has read all data that was sent.
+const STREAM_BYTES: usize = 4096;
+
 /// Creates the frames of one step of an attack, by its number.
 type Step = fn(usize, &mut BytesMut);
 
-fn put(out: &mut BytesMut, channel: u16, performative: Performative, payload: &[u8]) {
-    put_frame(out, FrameKind::Amqp, channel, |out| {
-        performative.encode(out);
-        out.extend_from_slice(payload);
-    });
-}
-
 fn begin(out: &mut BytesMut, channel: u16) {
     let begin = Begin { incoming_window: 9, outgoing_window: 9, ..Begin::default() };
-    put(out, channel, Performative::Begin(Box::new(begin)), b"");
+    put_performative(out, channel, &Performative::Begin(Box::new(begin)), b"");
 }
 
 /// Attaches a link in one of many sessions. `other` is the address of the client's end.
@@ -50,7 +47,7 @@ fn attach(n: usize, out: &mut BytesMut, role: Role, node: &str, other: &str) -> 
         target: Some(Target { address: Some(Text::from(target)), ..Target::default() }),
         ..Attach::default()
     };
-    put(out, channel, Performative::Attach(Box::new(attach)), b"");
+    put_performative(out, channel, &Performative::Attach(Box::new(attach)), b"");
     (channel, handle)
 }
 
@@ -67,12 +64,12 @@ fn incomplete_messages(n: usize, out: &mut BytesMut) {
     let (channel, handle) = attach(n, out, Role::Sender, "$cbs", "");
     let delivery_id = Some(n as u32);
     let transfer = Transfer { handle, delivery_id, more: true, ..Transfer::default() };
-    put(out, channel, Performative::Transfer(transfer), &[0; LARGE]);
+    put_performative(out, channel, &Performative::Transfer(transfer), &[0; LARGE]);
 }
 
 fn request(n: usize, out: &mut BytesMut, handle: u32, message: &Bytes) {
     let transfer = Transfer { handle, delivery_id: Some(n as u32), ..Transfer::default() };
-    put(out, CHANNEL, Performative::Transfer(transfer), message);
+    put_performative(out, CHANNEL, &Performative::Transfer(transfer), message);
 }
 
 /// The responses, which contain the message ids, wait for credit.
@@ -86,23 +83,9 @@ fn large_ids(n: usize, out: &mut BytesMut) {
 fn large_audiences(n: usize, out: &mut BytesMut) {
     let token =
         token(HOST, "service", POLICY_KEY, KeyForm::Decoded, 4_000_000_000).expect("a token");
-    let message = MessageBuilder::default()
-        .application_properties(|map| {
-            map.text("operation").text("put-token");
-            map.text("type").text("servicebus.windows.net:sastoken");
-            map.text("name").text(&format!("{HOST}/{n:0>LARGE$}"));
-        })
-        .value(&Value::String(Text::from(token)))
-        .finish();
+    let message = put_token(&format!("{HOST}/{n:0>LARGE$}"), &token);
     // The first request of the connection has delivery id 0.
     request(n + 1, out, 0, &message);
-}
-
-/// Opens a connection with a small stream buffer, so that the hub has read all data that was sent.
-async fn connect(amqp: &Frontend) -> Client {
-    let mut client = Client::new(amqp.stream(4096));
-    client.open().await;
-    client
 }
 
 /// Repeats a step until the hub closes the connection, and returns the number of bytes sent.
@@ -147,15 +130,14 @@ async fn check(client: Client, step: Step) -> usize {
 
 #[test]
 fn limits_memory_strictly_before_login() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for (name, step) in [
             ("large addresses", large_addresses as Step),
             ("refused links", refused_links),
             ("incomplete messages", incomplete_messages),
             ("large ids", large_ids),
         ] {
-            let mut client = connect(&amqp).await;
+            let mut client = amqp.connect_with(STREAM_BYTES).await;
             client.attach(2, Role::Sender, "$management").await;
             client.attach(3, Role::Receiver, "$management").await;
             let sent = check(client, step).await;
@@ -166,9 +148,8 @@ fn limits_memory_strictly_before_login() {
 
 #[test]
 fn gateways_can_begin_many_sessions_before_login() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = connect(&amqp).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_with(STREAM_BYTES).await;
         for channel in CHANNEL + 1..=1000 {
             let mut frame = BytesMut::new();
             begin(&mut frame, channel);
@@ -182,14 +163,13 @@ fn gateways_can_begin_many_sessions_before_login() {
 
 #[test]
 fn limits_memory_after_login() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for (name, step) in [
             ("large addresses", large_addresses as Step),
             ("incomplete messages", incomplete_messages),
             ("large audiences", large_audiences),
         ] {
-            let mut client = connect(&amqp).await;
+            let mut client = amqp.connect_with(STREAM_BYTES).await;
             client.open_cbs().await;
             assert_eq!(client.put_token(HOST, "iothubowner", 3600).await, 200);
             client.grant(1, 0, 100_000).await;

@@ -1,9 +1,10 @@
-use ironhub_wire::amqp::performative::{Flow, Performative, SenderSettleMode};
+use ironhub_wire::amqp::client::grant;
+use ironhub_wire::amqp::performative::{Begin, Flow, Open, Performative, SenderSettleMode};
 use ironhub_wire::amqp::{Attach, Map, Message, Symbol, Value};
 
 use super::client::{CHANNEL, Client};
 use super::frontend::Frontend;
-use crate::hub::test_hub::{HOST, run};
+use crate::hub::test_hub::HOST;
 
 const ADDRESS: &str = "hub1/ConsumerGroups/$Default/Partitions/0";
 const EARLIEST: Option<&str> = Some("amqp.annotation.x-opt-offset > '-1'");
@@ -16,12 +17,11 @@ fn sequence(message: &Message) -> i64 {
 /// Returns the sequence number of the first event for a receiver with this selector. There are ten events, and one is
 /// added later.
 fn check(selector: Option<&'static str>, expected: i64) {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         (0..10).for_each(|n| amqp.events.push(0, &[n]));
         let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, selector)).await;
-        client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
+        client.next_attach(2).await;
         client.grant(2, 0, 1).await;
         amqp.events.push(0, b"later");
         assert_eq!(sequence(&client.message(2).await), expected, "{selector:?}");
@@ -41,15 +41,12 @@ fn starts_at_the_requested_position() {
 
 #[test]
 fn sends_pre_settled_events_in_order_up_to_the_credit() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let count = 5000;
         (0..count).for_each(|n: u32| amqp.events.push(0, &n.to_be_bytes()));
         let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
-        let (answer, _) =
-            client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
-        let Performative::Attach(answer) = answer else { panic!("an attach") };
+        let answer = client.next_attach(2).await;
         assert_eq!(answer.snd_settle_mode, Some(SenderSettleMode::Settled));
         assert_eq!(answer.initial_delivery_count, Some(0));
         assert!(
@@ -60,10 +57,9 @@ fn sends_pre_settled_events_in_order_up_to_the_credit() {
         while taken < count {
             client.grant(2, taken, 333).await;
             for n in taken..count.min(taken + 333) {
-                let read = client.expect(|p| matches!(p, Performative::Transfer(_))).await;
-                let Performative::Transfer(transfer) = read.0 else { panic!("a transfer") };
+                let (transfer, payload) = client.next_transfer().await;
                 assert_eq!(transfer.settled, Some(true));
-                assert_eq!(sequence(&Message::split(&read.1).expect("splits")), i64::from(n));
+                assert_eq!(sequence(&Message::split(&payload).expect("splits")), i64::from(n));
             }
             taken += 333;
         }
@@ -72,8 +68,7 @@ fn sends_pre_settled_events_in_order_up_to_the_credit() {
 
 #[test]
 fn sends_new_events_to_waiting_receivers() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
         client.grant(2, 0, 1000).await;
@@ -86,21 +81,19 @@ fn sends_new_events_to_waiting_receivers() {
 
 #[test]
 fn reads_few_events_for_clients_that_do_not_read() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for _ in 0..500 {
             amqp.events.push(0, &[0; 10_000]);
         }
         let mut idle = amqp.connect_owner().await;
         idle.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
-        idle.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
+        idle.next_attach(2).await;
         // When the response to the token arrives, the hub has processed the receivers.
         assert_eq!(idle.put_token(HOST, "service", 60).await, 200);
         assert_eq!(*amqp.events.reads.lock(), 0);
 
         // The client grants all credit but never reads from its small stream.
-        let mut deaf = Client::new(amqp.stream(8192));
-        deaf.open().await;
+        let mut deaf = amqp.connect_with(8192).await;
         deaf.open_cbs().await;
         assert_eq!(deaf.put_token(HOST, "service", 60).await, 200);
         deaf.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
@@ -126,19 +119,14 @@ fn reads_few_events_for_clients_that_do_not_read() {
 
 #[test]
 fn splits_large_events_into_frames() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         amqp.events.push(0, &[7; 200_000]);
         let mut client = Client::new(amqp.stream(65536));
         client.raw(&ironhub_wire::amqp::frame::AMQP_HEADER).await;
-        let open = ironhub_wire::amqp::Open { max_frame_size: Some(4096), ..Default::default() };
+        let open = Open { max_frame_size: Some(4096), ..Default::default() };
         client.write(0, Performative::Open(Box::new(open)), b"").await;
         client.header().await;
-        let begin = ironhub_wire::amqp::performative::Begin {
-            incoming_window: 3,
-            outgoing_window: 9,
-            ..Default::default()
-        };
+        let begin = Begin { incoming_window: 3, outgoing_window: 9, ..Default::default() };
         client.write(CHANNEL, Performative::Begin(Box::new(begin)), b"").await;
         client.open_cbs().await;
         assert_eq!(client.put_token(HOST, "service", 60).await, 200);
@@ -165,8 +153,7 @@ fn splits_large_events_into_frames() {
 
 #[test]
 fn sends_runtime_metrics_only_on_request() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         amqp.events.push(0, b"x");
         amqp.events.push(0, b"y");
         let mut client = amqp.connect_owner().await;
@@ -175,9 +162,7 @@ fn sends_runtime_metrics_only_on_request() {
         for (handle, wanted) in [(2, vec![metric.clone(), georeplication]), (3, vec![])] {
             let asked = Client::receiver(handle, ADDRESS, EARLIEST);
             client.attach_with(Attach { desired_capabilities: wanted.clone(), ..asked }).await;
-            let (answer, _) =
-                client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == handle)).await;
-            let Performative::Attach(answer) = answer else { panic!("an attach") };
+            let answer = client.next_attach(handle).await;
             client.grant(handle, 0, 1).await;
             let annotations = client.message(handle).await.delivery_annotations().expect("map");
             if wanted.is_empty() {
@@ -193,23 +178,22 @@ fn sends_runtime_metrics_only_on_request() {
 
 #[test]
 fn a_higher_epoch_replaces_the_receiver_and_disconnecting_removes_it() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let epoch = |n| Attach {
             properties: Some(Map::default().with("com.microsoft:epoch", Value::Long(n))),
             ..Client::receiver(2, ADDRESS, EARLIEST)
         };
-        let stolen = ("detach", "amqp:link:stolen".to_owned());
+        let stolen = "detach amqp:link:stolen";
         let mut first = amqp.connect_owner().await;
         first.attach_with(epoch(1)).await;
-        first.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
+        first.next_attach(2).await;
         // A receiver with the checkpoint of another hub replaces nobody.
         (0..2).for_each(|n| amqp.events.push(0, &[n]));
         let mut foreign = amqp.connect_owner().await;
         let checkpoint = Some("amqp.annotation.x-opt-offset > '5'");
         let source = Client::receiver(2, ADDRESS, checkpoint).source;
         foreign.attach_with(Attach { source, ..epoch(9) }).await;
-        assert_eq!(foreign.fault().await, ("detach", "com.microsoft:argument-error".to_owned()));
+        assert_eq!(foreign.fault().await, "detach com.microsoft:argument-error");
         first.grant(2, 0, 1).await;
         assert_eq!(sequence(&first.message(2).await), 0);
         let mut second = amqp.connect_owner().await;
@@ -238,20 +222,11 @@ fn a_higher_epoch_replaces_the_receiver_and_disconnecting_removes_it() {
 
 #[test]
 fn drain_returns_the_credit() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         (0..3).for_each(|n| amqp.events.push(0, &[n]));
         let mut client = amqp.connect_owner().await;
         client.attach_with(Client::receiver(2, ADDRESS, EARLIEST)).await;
-        let drain = Flow {
-            next_incoming_id: Some(0),
-            incoming_window: 1000,
-            handle: Some(2),
-            delivery_count: Some(0),
-            link_credit: Some(10),
-            drain: true,
-            ..Flow::default()
-        };
+        let drain = Flow { incoming_window: 1000, drain: true, ..grant(2, 0, 10) };
         client.write(CHANNEL, Performative::Flow(drain), b"").await;
         for n in 0..3 {
             assert_eq!(sequence(&client.message(2).await), n);
@@ -265,8 +240,7 @@ fn drain_returns_the_credit() {
 
 #[test]
 fn serves_the_built_in_path_and_closes_when_the_hub_stops() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         amqp.events.push(0, b"x");
         let mut client = amqp.connect_owner().await;
         let address = "messages/events/ConsumerGroups/$default/Partitions/0";
@@ -274,6 +248,6 @@ fn serves_the_built_in_path_and_closes_when_the_hub_stops() {
         client.grant(2, 0, 10).await;
         assert_eq!(sequence(&client.message(2).await), 0);
         amqp.drain.send(true).expect("the hub listens");
-        assert_eq!(client.fault().await, ("close", "amqp:connection:forced".to_owned()));
+        assert_eq!(client.fault().await, "close amqp:connection:forced");
     });
 }

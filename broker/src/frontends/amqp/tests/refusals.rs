@@ -1,4 +1,4 @@
-use ironhub_wire::amqp::performative::{Begin, Detach, End, Performative};
+use ironhub_wire::amqp::performative::{Begin, Detach, End, Open, Performative};
 use ironhub_wire::amqp::{Attach, Map, Role, Value};
 
 use super::client::{CHANNEL, Client};
@@ -9,23 +9,19 @@ const EARLIEST: Option<&str> = Some("amqp.annotation.x-opt-offset > '-1'");
 
 /// Returns the result of attaching a link with all permissions. Partition 0 has events at the offsets 0 and 10.
 fn check(attach: Attach, expected: &str) {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         (0..2).for_each(|n| amqp.events.push(0, &[n]));
         let mut client = amqp.connect_owner().await;
         let shown = format!("{:?}", attach.source);
         client.attach_with(Attach { handle: 2, ..attach }).await;
-        let (answer, _) =
-            client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
-        let Performative::Attach(answer) = answer else { panic!("an attach") };
+        let answer = client.next_attach(2).await;
         assert!(
             answer.source.is_none() && answer.target.is_none(),
             ".NET would otherwise treat the link as accepted"
         );
-        assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{shown}");
+        assert_eq!(client.fault().await, format!("detach {expected}"), "{shown}");
         // The connection stays open.
-        let detach = Detach { handle: 2, closed: true, error: None };
-        client.write(CHANNEL, Performative::Detach(detach), b"").await;
+        client.detach(2).await;
         assert_eq!(client.put_token(HOST, "service", 3600).await, 200);
     });
 }
@@ -82,39 +78,37 @@ fn python_event_sdk_gets_an_error_that_it_reports() {
         ] {
             let amqp = Frontend::new().await;
             let mut client = Client::new(amqp.stream(1024 * 1024));
-            client.open_as(agent).await;
+            let properties = Some(Map::default().with("user-agent", Value::string(agent)));
+            client.open_with(Open { properties, ..Open::default() }).await;
             client.open_cbs().await;
             assert_eq!(client.put_token(HOST, "service", 3600).await, 200);
             let address = partition("nobody/Partitions/0");
             client.attach_with(Client::receiver(2, &address, EARLIEST)).await;
-            client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
-            assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{agent}");
+            client.next_attach(2).await;
+            assert_eq!(client.fault().await, format!("detach {expected}"), "{agent}");
         }
     });
 }
 
 #[test]
 fn refuses_to_receive_events_from_services() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_owner().await;
         let partition = partition("$Default/Partitions/0");
         let addresses =
             ["hub1", "HUB1/Partitions/0", "hub1/Publishers/p", "messages/events", &partition];
         for (handle, address) in (2..).zip(addresses) {
             client.attach(handle, Role::Sender, address).await;
-            let refused = ("detach", "amqp:unauthorized-access".to_owned());
-            assert_eq!(client.fault().await, refused, "{address}");
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access", "{address}");
         }
         client.attach(20, Role::Sender, "elsewhere").await;
-        assert_eq!(client.fault().await, ("detach", "amqp:not-found".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:not-found");
     });
 }
 
 #[test]
 fn redirects_receivers_of_the_event_hub() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_owner().await;
         for (handle, address) in (2..).zip(["messages/events/", "/messages/events"]) {
             client.attach(handle, Role::Receiver, address).await;
@@ -130,10 +124,9 @@ fn redirects_receivers_of_the_event_hub() {
 
 #[test]
 fn only_cbs_is_available_without_a_token() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect().await;
-        let refused = ("detach", "amqp:unauthorized-access".to_owned());
+        let refused = "detach amqp:unauthorized-access";
         let partition = partition("$Default/Partitions/0");
         for (handle, address) in
             (2..).zip([partition.as_str(), "/messages/nowhere", "messages/events/"])
@@ -146,8 +139,7 @@ fn only_cbs_is_available_without_a_token() {
 
 #[test]
 fn malformed_data_ends_only_its_connection() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut bystander = amqp.connect_owner().await;
         bystander
             .attach_with(Client::receiver(2, &partition("$Default/Partitions/0"), EARLIEST))
@@ -165,7 +157,7 @@ fn malformed_data_ends_only_its_connection() {
         ] {
             let mut client = amqp.connect_owner().await;
             client.raw(bytes).await;
-            assert_eq!(client.fault().await, ("close", condition.to_owned()), "{bytes:02x?}");
+            assert_eq!(client.fault().await, format!("close {condition}"), "{bytes:02x?}");
             client.ended().await;
             amqp.events.push(0, b"x");
             bystander.message(2).await;
@@ -175,24 +167,22 @@ fn malformed_data_ends_only_its_connection() {
 
 #[test]
 fn unexpected_frames_end_the_session_or_connection() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let begin = || Performative::Begin(Box::<Begin>::default());
         for (channel, frame, expected) in [
-            (CHANNEL, begin(), ("close", "amqp:not-allowed")),
-            (5000, begin(), ("close", "amqp:connection:framing-error")),
-            (9, Performative::End(End::default()), ("close", "amqp:not-allowed")),
-            (0, Performative::Open(Box::default()), ("close", "amqp:not-allowed")),
+            (CHANNEL, begin(), "close amqp:not-allowed"),
+            (5000, begin(), "close amqp:connection:framing-error"),
+            (9, Performative::End(End::default()), "close amqp:not-allowed"),
+            (0, Performative::Open(Box::default()), "close amqp:not-allowed"),
             (
                 CHANNEL,
                 Performative::Detach(Detach { handle: 77, ..Detach::default() }),
-                ("end", "amqp:session:unattached-handle"),
+                "end amqp:session:unattached-handle",
             ),
         ] {
             let mut client = amqp.connect().await;
             client.write(channel, frame, b"").await;
-            let (kind, condition) = client.fault().await;
-            assert_eq!((kind, condition.as_str()), expected);
+            assert_eq!(client.fault().await, expected);
         }
     });
 }

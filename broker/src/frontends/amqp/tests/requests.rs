@@ -4,7 +4,7 @@ use ironhub_wire::amqp::{DeliveryState, Map, MessageId, Role, Value};
 
 use super::client::{Client, Keys, status};
 use super::frontend::Frontend;
-use crate::hub::test_hub::{HOST, run};
+use crate::hub::test_hub::HOST;
 
 const EVENT_HUB: (&str, &str) = ("type", "com.microsoft:eventhub");
 const PARTITION: (&str, &str) = ("type", "com.microsoft:partition");
@@ -21,8 +21,7 @@ async fn managed(amqp: &Frontend) -> Client {
 
 fn check(keys: Keys<'static>, expected: i64) -> Option<Map> {
     let mut body = None;
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         amqp.events.push(1, b"x");
         amqp.events.push(1, b"y");
         let mut client = managed(&amqp).await;
@@ -84,8 +83,7 @@ fn invalid_requests_return_an_error_status() {
 
 #[test]
 fn settles_requests_first_and_returns_their_id() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = managed(&amqp).await;
         for id in [
             MessageId::Ulong(0),
@@ -111,8 +109,7 @@ fn settles_requests_first_and_returns_their_id() {
 
 #[test]
 fn responses_wait_for_credit() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_owner().await;
         client.attach(2, Role::Sender, "$management").await;
         client.attach(3, Role::Receiver, "$management").await;
@@ -132,27 +129,23 @@ fn responses_wait_for_credit() {
 
 #[test]
 fn closes_clients_that_never_accept_responses() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_owner().await;
         client.attach(2, Role::Sender, "$management").await;
         client.attach(3, Role::Receiver, "$management").await;
         for n in 0..150 {
             client.request(2, MessageId::Ulong(n), &[READ, EVENT_HUB, NAME], &Value::Null).await;
         }
-        let closed = ("close", "amqp:resource-limit-exceeded".to_owned());
-        assert_eq!(client.fault().await, closed);
+        assert_eq!(client.fault().await, "close amqp:resource-limit-exceeded");
     });
 }
 
 #[test]
 fn rejects_malformed_messages_and_keeps_the_link() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = managed(&amqp).await;
         client.transfer(2, b"\x00\x53\x99\x40").await;
-        let (told, _) = client.expect(|p| matches!(p, Performative::Disposition(_))).await;
-        let Performative::Disposition(told) = told else { panic!("a disposition") };
+        let told = client.next_disposition().await;
         assert!(matches!(told.state, Some(DeliveryState::Rejected(Some(_)))), "{told:?}");
         client.request(2, MessageId::Ulong(1), &[READ, EVENT_HUB, NAME], &Value::Null).await;
         assert_eq!(status(&client.message(3).await), 200);

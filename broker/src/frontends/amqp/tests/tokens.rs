@@ -1,9 +1,9 @@
 use std::time::Duration;
 
-use ironhub_wire::amqp::frame::{AMQP_HEADER, FrameKind, SASL_HEADER, put_frame};
+use ironhub_wire::amqp::frame::SASL_HEADER;
 use ironhub_wire::amqp::performative::Performative;
-use ironhub_wire::amqp::sasl::{SaslCode, SaslFrame};
-use ironhub_wire::amqp::{MessageId, Role, Symbol, Value};
+use ironhub_wire::amqp::sasl::SaslCode;
+use ironhub_wire::amqp::{MessageId, Role, Value};
 
 use super::client::{Client, status};
 use super::frontend::Frontend;
@@ -15,8 +15,7 @@ const FAR: u64 = 4_000_000_000;
 
 #[test]
 fn accepts_tokens_for_iot_hub_and_event_hubs() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         // Node clients of IoT hubs accept only 200, and Rust clients of event hubs only 202.
         for (resource, form, expected) in [
             (HOST.to_owned(), KeyForm::Decoded, 200),
@@ -24,12 +23,11 @@ fn accepts_tokens_for_iot_hub_and_event_hubs() {
             (format!("sb://{HOST}:5671/HUB1/consumergroups/$default"), KeyForm::Text, 202),
             (format!("{HOST}/messages/events"), KeyForm::Decoded, 200),
         ] {
-            let mut client = amqp.connect().await;
-            client.open_cbs().await;
+            let mut client = amqp.connect_cbs().await;
             let token = token(&resource, "service", POLICY_KEY, form, FAR).expect("a token");
             assert_eq!(client.put(&resource, token).await, expected, "{resource}");
             client.attach(2, Role::Receiver, PARTITION).await;
-            client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
+            client.next_attach(2).await;
             client.grant(2, 0, 1).await;
             amqp.events.push(0, b"x");
             client.message(2).await;
@@ -39,10 +37,8 @@ fn accepts_tokens_for_iot_hub_and_event_hubs() {
 
 #[test]
 fn accepts_all_names_of_the_token_type() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         let token = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).expect("a token");
         for (kind, expected) in [
             ("servicebus.windows.net:sastoken", 200),
@@ -61,10 +57,8 @@ fn accepts_all_names_of_the_token_type() {
 
 #[test]
 fn refuses_invalid_tokens_and_keeps_the_connection() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         let of = |host: &str, policy, key: &str, expiry| {
             token(host, policy, key, KeyForm::Decoded, expiry).expect("a token")
         };
@@ -85,18 +79,15 @@ fn refuses_invalid_tokens_and_keeps_the_connection() {
 
 #[test]
 fn reading_events_requires_service_connect_and_the_scope() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let other = format!("{HOST}/devices/dev1");
         for (resource, policy) in
             [(HOST, "device"), (HOST, "registryReadWrite"), (other.as_str(), "iothubowner")]
         {
-            let mut client = amqp.connect().await;
-            client.open_cbs().await;
+            let mut client = amqp.connect_cbs().await;
             assert_eq!(client.put_token(resource, policy, 3600).await, 200);
             client.attach(2, Role::Receiver, PARTITION).await;
-            let refused = ("detach", "amqp:unauthorized-access".to_owned());
-            assert_eq!(client.fault().await, refused, "{policy}");
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access", "{policy}");
             manage(&mut client).await;
             assert_eq!(ask(&mut client, "hub1", None).await, 401, "{policy}");
         }
@@ -120,10 +111,7 @@ async fn ask(client: &mut Client, name: &str, token: Option<&str>) -> i64 {
 #[test]
 fn management_requests_can_contain_a_token() {
     run(|| async {
-        let amqp = Frontend::with_options(|options| {
-            options.handshake_timeout = Duration::from_millis(500)
-        })
-        .await;
+        let amqp = Frontend::with_handshake_timeout(Duration::from_millis(500)).await;
         let mut client = amqp.connect().await;
         manage(&mut client).await;
         let of = |resource: &str, policy: &str, end| {
@@ -147,48 +135,41 @@ fn management_requests_can_contain_a_token() {
         // The token is valid for later requests too, until it expires.
         assert_eq!(ask(&mut client, "elsewhere", None).await, 404);
         client.attach(2, Role::Receiver, PARTITION).await;
-        client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
+        client.next_attach(2).await;
     });
 }
 
 #[test]
 fn unknown_event_hubs_return_not_found() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         let wrong = format!("sb://{HOST}/hub2");
         let token = token(&wrong, "service", POLICY_KEY, KeyForm::Text, FAR).expect("a token");
         assert_eq!(client.put(&wrong, token).await, 202);
         manage(&mut client).await;
         assert_eq!(ask(&mut client, "hub2", None).await, 404);
         client.attach(2, Role::Receiver, "hub2/ConsumerGroups/$Default/Partitions/0").await;
-        assert_eq!(client.fault().await, ("detach", "amqp:not-found".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:not-found");
         // It permits nothing else.
         assert_eq!(ask(&mut client, "hub1", None).await, 401);
         client.attach(5, Role::Receiver, PARTITION).await;
-        assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:unauthorized-access");
     });
 }
 
 #[test]
 fn closes_connections_without_a_token() {
     run(|| async {
-        let amqp = Frontend::with_options(|options| {
-            options.handshake_timeout = Duration::from_millis(500)
-        })
-        .await;
+        let amqp = Frontend::with_handshake_timeout(Duration::from_millis(500)).await;
         let mut client = amqp.connect().await;
-        assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "close amqp:unauthorized-access");
     });
 }
 
 #[test]
 fn closes_clients_that_never_send_open() {
     run(|| async {
-        let amqp =
-            Frontend::with_options(|options| options.handshake_timeout = Duration::from_millis(50))
-                .await;
+        let amqp = Frontend::with_handshake_timeout(Duration::from_millis(50)).await;
         let mut client = Client::new(amqp.stream(1024));
         client.raw(&SASL_HEADER).await;
         client.ended().await;
@@ -206,41 +187,21 @@ fn expired_tokens_detach_links_and_renewed_ones_keep_them() {
             client.open_cbs().await;
             assert_eq!(client.put_token(HOST, "service", 3).await, 200);
             client.attach(2, Role::Receiver, PARTITION).await;
-            client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 2)).await;
+            client.next_attach(2).await;
             client.grant(2, 0, 10).await;
         }
         assert_eq!(renewed.put_token(HOST, "service", 3600).await, 200);
-        let gone = ("detach", "amqp:unauthorized-access".to_owned());
-        assert_eq!(expiring.fault().await, gone);
+        assert_eq!(expiring.fault().await, "detach amqp:unauthorized-access");
         amqp.events.push(0, b"x");
         renewed.message(2).await;
         // It was the only token, so a client that renews it too late must reconnect.
-        assert_eq!(expiring.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(expiring.fault().await, "close amqp:unauthorized-access");
     });
-}
-
-async fn plain(client: &mut Client, user: &str, password: &str) -> SaslCode {
-    client.raw(&SASL_HEADER).await;
-    let init = SaslFrame::Init {
-        mechanism: Symbol::from_static("PLAIN"),
-        initial_response: Some(format!("\0{user}\0{password}").into_bytes().into()),
-        hostname: None,
-    };
-    let mut out = bytes::BytesMut::new();
-    put_frame(&mut out, FrameKind::Sasl, 0, |out| init.encode(out));
-    client.raw(&out).await;
-    assert_eq!(client.header().await, SASL_HEADER);
-    client.frame().await;
-    match SaslFrame::decode(&client.frame().await).expect("decodes") {
-        SaslFrame::Outcome { code, .. } => code,
-        other => panic!("an outcome, not {other:?}"),
-    }
 }
 
 #[test]
 fn plain_requires_a_policy_with_its_token_or_key() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let good = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).expect("a token");
         for (user, password, expected) in [
             ("service@sas.root.hub1", good.as_str(), SaslCode::Ok),
@@ -255,31 +216,27 @@ fn plain_requires_a_policy_with_its_token_or_key() {
             ("service@sas.root.hub1", POLICY_KEY, SaslCode::Auth),
         ] {
             let mut client = Client::new(amqp.stream(65536));
-            assert_eq!(plain(&mut client, user, password).await, expected, "{user}");
+            assert_eq!(client.sasl_plain(user, password).await, expected, "{user}");
         }
     });
 }
 
 #[test]
 fn plain_clients_can_read_and_are_redirected_from_the_built_in_path() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = Client::new(amqp.stream(65536));
         let good = token(HOST, "service", POLICY_KEY, KeyForm::Decoded, FAR).expect("a token");
-        assert_eq!(plain(&mut client, "service@sas.root.hub1", &good).await, SaslCode::Ok);
-        client.raw(&AMQP_HEADER).await;
-        client.open_frames().await;
+        assert_eq!(client.sasl_plain("service@sas.root.hub1", &good).await, SaslCode::Ok);
+        client.open().await;
         client.attach(0, Role::Receiver, PARTITION).await;
-        client.expect(|p| matches!(p, Performative::Attach(a) if a.handle == 0)).await;
+        client.next_attach(0).await;
         client.grant(0, 0, 1).await;
         amqp.events.push(0, b"x");
         client.message(0).await;
         for (handle, suffix) in [(1, "$management"), (2, "ConsumerGroups/g/Partitions/3")] {
             let address = format!("amqps://{HOST}/messages/events/{suffix}");
             client.attach(handle, Role::Receiver, &address).await;
-            let attached =
-                |p: &Performative| matches!(p, Performative::Attach(a) if a.handle == handle);
-            let Performative::Attach(answer) = client.expect(attached).await.0 else { panic!() };
+            let answer = client.next_attach(handle).await;
             assert_eq!(
                 (answer.source, answer.target),
                 (None, None),

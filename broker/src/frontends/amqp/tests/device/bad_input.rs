@@ -1,15 +1,15 @@
 //! Protocol violations end only the link, session or connection that they affect.
 
 use bytes::Bytes;
-use ironhub_wire::amqp::performative::{Detach, Performative, Transfer};
+use ironhub_wire::amqp::client::put_performative;
+use ironhub_wire::amqp::performative::{Performative, Transfer};
 use ironhub_wire::amqp::{DeliveryState, Role};
 
+use super::EVENTS;
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
 use crate::frontends::amqp::tests::frontend::Frontend;
 use crate::hub::test_hub::run;
 use crate::router::probe::Telemetry;
-
-const EVENTS: &str = "/devices/dev1/messages/events";
 
 /// Another device on the same connection can still send messages.
 async fn neighbour_lives(client: &mut Client) {
@@ -31,13 +31,11 @@ async fn with_neighbour(amqp: &Frontend) -> Client {
 
 #[test]
 fn transfers_beyond_credit_or_size_detach_the_link() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = with_neighbour(&amqp).await;
         // Larger than all messages that only the hub's own limit refuses.
         client.transfer(2, &vec![0; 1_000_000]).await;
-        let large = ("detach", "amqp:link:message-size-exceeded".to_owned());
-        assert_eq!(client.fault().await, large);
+        assert_eq!(client.fault().await, "detach amqp:link:message-size-exceeded");
         neighbour_lives(&mut client).await;
 
         let mut client = with_neighbour(&amqp).await;
@@ -45,13 +43,10 @@ fn transfers_beyond_credit_or_size_detach_the_link() {
         let mut out = bytes::BytesMut::new();
         for n in 0..1_001u32 {
             let transfer = Transfer { handle: 2, delivery_id: Some(n), ..Transfer::default() };
-            let frame = Performative::Transfer(transfer);
-            let kind = ironhub_wire::amqp::frame::FrameKind::Amqp;
-            ironhub_wire::amqp::frame::put_frame(&mut out, kind, CHANNEL, |out| frame.encode(out));
+            put_performative(&mut out, CHANNEL, &Performative::Transfer(transfer), b"");
         }
         client.raw(&out).await;
-        let beyond = ("detach", "amqp:link:transfer-limit-exceeded".to_owned());
-        assert_eq!(client.fault().await, beyond);
+        assert_eq!(client.fault().await, "detach amqp:link:transfer-limit-exceeded");
         amqp.probe.set_telemetry(Telemetry::Stored);
         neighbour_lives(&mut client).await;
     });
@@ -59,14 +54,13 @@ fn transfers_beyond_credit_or_size_detach_the_link() {
 
 #[test]
 fn transfers_on_receiver_or_unknown_links_end_the_session() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for (handle, expected) in [(3, "amqp:not-allowed"), (77, "amqp:session:unattached-handle")]
         {
             let mut client = amqp.connect_device().await;
             client.attached(3, Role::Receiver, "/devices/dev1/messages/devicebound").await;
             client.transfer(handle, b"").await;
-            assert_eq!(client.fault().await, ("end", expected.to_owned()));
+            assert_eq!(client.fault().await, format!("end {expected}"));
             amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
         }
     });
@@ -74,13 +68,11 @@ fn transfers_on_receiver_or_unknown_links_end_the_session() {
 
 #[test]
 fn clients_can_disconnect_during_the_login() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         for handle in 2..20 {
             client.attach(handle, Role::Sender, EVENTS).await;
-            let detach = Detach { handle, closed: true, error: None };
-            client.write(CHANNEL, Performative::Detach(detach), b"").await;
+            client.detach(handle).await;
         }
         assert_eq!(client.put_own("devices/dev1").await, 200);
         amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
@@ -90,12 +82,11 @@ fn clients_can_disconnect_during_the_login() {
 
 #[test]
 fn a_lost_connection_ends_its_sessions() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for garbage in [&[0xff; 8][..], &[0, 0, 0, 12, 2, 0, 0, 0, 0xde, 0xad, 0xbe, 0xef]] {
             let mut client = with_neighbour(&amqp).await;
             client.raw(garbage).await;
-            assert_eq!(client.fault().await.0, "close");
+            assert!(client.fault().await.starts_with("close "));
             for id in ["dev1", "dev2"] {
                 amqp.probe.until(id, |device| !device.is_open()).await;
             }
@@ -109,13 +100,10 @@ fn a_lost_connection_ends_its_sessions() {
 #[test]
 fn clients_without_a_token_are_refused() {
     run(|| async {
-        let amqp = Frontend::with_options(|options| {
-            options.handshake_timeout = std::time::Duration::from_millis(500);
-        })
-        .await;
+        let amqp = Frontend::with_handshake_timeout(std::time::Duration::from_millis(500)).await;
         let mut client = amqp.connect().await;
         client.attach(2, Role::Sender, EVENTS).await;
-        assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:unauthorized-access");
         // Transfers on a refused link are ignored.
         let transfer = Transfer {
             handle: 2,
@@ -124,7 +112,7 @@ fn clients_without_a_token_are_refused() {
             ..Transfer::default()
         };
         client.write(CHANNEL, Performative::Transfer(transfer), b"x").await;
-        assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "close amqp:unauthorized-access");
         assert_eq!(amqp.probe.sessions(), 0);
     });
 }

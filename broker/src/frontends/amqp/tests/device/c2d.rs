@@ -1,16 +1,15 @@
 //! Cloud-to-device messages (device-protocols.md 3.7, 3.9).
 
 use ironhub_domain::c2d::{LockToken, Settlement};
-use ironhub_wire::amqp::frame::{FrameKind, put_frame};
+use ironhub_wire::amqp::client::put_performative;
 use ironhub_wire::amqp::performative::{
-    Close, Detach, Disposition, Performative, ReceiverSettleMode, SenderSettleMode, Transfer,
+    Close, Detach, Disposition, Open, Performative, ReceiverSettleMode, SenderSettleMode, Transfer,
 };
 use ironhub_wire::amqp::{DeliveryState, Message, Role};
 
 use super::{id, modes};
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::run;
 
 const C2D: &str = "/devices/dev1/messages/deviceBound";
 
@@ -23,27 +22,25 @@ fn lock(transfer: &Transfer) -> LockToken {
 }
 
 async fn transfer(client: &mut Client) -> (Transfer, Message) {
-    let (found, payload) = client.expect(|p| matches!(p, Performative::Transfer(_))).await;
-    let Performative::Transfer(transfer) = found else { panic!("a transfer") };
+    let (transfer, payload) = client.next_transfer().await;
     (transfer, Message::split(&payload).expect("a message"))
 }
 
-async fn tell(client: &mut Client, delivery: u32, settled: bool, state: Option<DeliveryState>) {
-    let disposition = Disposition {
+fn disposition(first: u32, settled: bool, state: DeliveryState) -> Performative {
+    let state = Some(state);
+    Performative::Disposition(Disposition {
         role: Role::Receiver,
-        first: delivery,
+        first,
         last: None,
         settled,
         state,
         batchable: false,
-    };
-    client.write(CHANNEL, Performative::Disposition(disposition), b"").await;
+    })
 }
 
 /// Returns the state with which the hub settles a delivery.
 async fn confirmed(client: &mut Client, delivery: u32) -> DeliveryState {
-    let (found, _) = client.expect(|p| matches!(p, Performative::Disposition(_))).await;
-    let Performative::Disposition(found) = found else { panic!("a disposition") };
+    let found = client.next_disposition().await;
     assert_eq!((found.role, found.first, found.settled), (Role::Sender, delivery, true));
     found.state.expect("a state")
 }
@@ -59,8 +56,7 @@ async fn receiver(amqp: &Frontend, rcv: ReceiverSettleMode) -> Client {
 
 #[test]
 fn sends_messages_up_to_the_credit_with_the_lock_as_tag() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for n in 1..=10 {
             send(&amqp, &n.to_string()).await;
         }
@@ -85,8 +81,7 @@ fn sends_messages_up_to_the_credit_with_the_lock_as_tag() {
 
 #[test]
 fn accepts_credit_before_the_attach_is_answered() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         send(&amqp, "x").await;
         let mut client = amqp.connect_device().await;
         client.attach(2, Role::Receiver, C2D).await;
@@ -97,8 +92,7 @@ fn accepts_credit_before_the_attach_is_answered() {
 
 /// The effect of delivery states that the client settles, or that the hub confirms.
 fn check(state: DeliveryState, expected: Settlement) {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         for (settled, rcv) in
             [(true, ReceiverSettleMode::First), (false, ReceiverSettleMode::Second)]
         {
@@ -107,7 +101,7 @@ fn check(state: DeliveryState, expected: Settlement) {
             client.grant(2, 0, 1).await;
             let (sent, _) = transfer(&mut client).await;
             let delivery = sent.delivery_id.unwrap();
-            tell(&mut client, delivery, settled, Some(state.clone())).await;
+            client.write(CHANNEL, disposition(delivery, settled, state.clone()), b"").await;
             let done = (lock(&sent), expected);
             amqp.probe.until("dev1", |dev1| dev1.settled.last() == Some(&done)).await;
             if !settled {
@@ -133,8 +127,7 @@ fn all_delivery_states_are_passed_to_the_device_actor() {
 
 #[test]
 fn settles_messages_before_the_link_is_detached() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let detach = Performative::Detach(Detach { handle: 2, closed: true, error: None });
         let close = Performative::Close(Close::default());
         for (channel, ending) in [(CHANNEL, detach), (0, close)] {
@@ -142,21 +135,11 @@ fn settles_messages_before_the_link_is_detached() {
             let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
             client.grant(2, 0, 1).await;
             let (sent, _) = transfer(&mut client).await;
-            let disposition = Disposition {
-                role: Role::Receiver,
-                first: sent.delivery_id.unwrap(),
-                last: None,
-                settled: true,
-                state: Some(DeliveryState::Accepted),
-                batchable: false,
-            };
+            let accepted = disposition(sent.delivery_id.unwrap(), true, DeliveryState::Accepted);
             // In one write, so that the hub reads it at once.
             let mut out = bytes::BytesMut::new();
-            for (channel, frame) in
-                [(CHANNEL, Performative::Disposition(disposition)), (channel, ending)]
-            {
-                put_frame(&mut out, FrameKind::Amqp, channel, |out| frame.encode(out));
-            }
+            put_performative(&mut out, CHANNEL, &accepted, b"");
+            put_performative(&mut out, channel, &ending, b"");
             client.raw(&out).await;
             let done = (lock(&sent), Settlement::Complete);
             amqp.probe.until("dev1", |dev1| dev1.settled == [done]).await;
@@ -166,36 +149,32 @@ fn settles_messages_before_the_link_is_detached() {
 
 #[test]
 fn reports_lost_locks_to_clients_that_wait_for_it() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         send(&amqp, "x").await;
         let mut client = receiver(&amqp, ReceiverSettleMode::Second).await;
         client.grant(2, 0, 1).await;
         let delivery = transfer(&mut client).await.0.delivery_id.unwrap();
         amqp.hub.leader.devices().purge_c2d(&id("dev1")).await.unwrap();
-        tell(&mut client, delivery, false, Some(DeliveryState::Accepted)).await;
+        client.write(CHANNEL, disposition(delivery, false, DeliveryState::Accepted), b"").await;
         let DeliveryState::Rejected(Some(error)) = confirmed(&mut client, delivery).await else {
             panic!("rejected");
         };
         assert_eq!(error.condition, "com.microsoft:message-lock-lost");
         // Unknown deliveries are ignored.
-        tell(&mut client, 999, false, Some(DeliveryState::Accepted)).await;
+        client.write(CHANNEL, disposition(999, false, DeliveryState::Accepted), b"").await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
     });
 }
 
 #[test]
 fn detaching_the_link_releases_its_messages() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         send(&amqp, "x").await;
         let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
         client.attached(3, Role::Sender, "/devices/dev1/messages/events").await;
         client.grant(2, 0, 5).await;
         let first = transfer(&mut client).await.0.delivery_tag;
-        let detach =
-            ironhub_wire::amqp::performative::Detach { handle: 2, closed: true, error: None };
-        client.write(CHANNEL, Performative::Detach(detach), b"").await;
+        client.detach(2).await;
         amqp.probe.until("dev1", |dev1| !dev1.features.c2d).await;
         assert_eq!(amqp.probe.requests("dev1").credit, 0);
         client.attached(4, Role::Receiver, C2D).await;
@@ -208,8 +187,7 @@ fn detaching_the_link_releases_its_messages() {
 
 #[test]
 fn pre_settled_messages_are_completed_when_sent() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         send(&amqp, "x").await;
         let mut client = amqp.connect_device().await;
         let settled = SenderSettleMode::Settled;
@@ -226,27 +204,24 @@ fn pre_settled_messages_are_completed_when_sent() {
 
 #[test]
 fn a_second_link_replaces_the_first() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = receiver(&amqp, ReceiverSettleMode::First).await;
         client.attach(3, Role::Receiver, C2D).await;
-        assert_eq!(client.fault().await, ("detach", "amqp:link:stolen".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:link:stolen");
         client.answer_to_attach(3).await;
         client.grant(3, 0, 1).await;
         send(&amqp, "x").await;
-        let wanted = |p: &Performative| matches!(p, Performative::Transfer(t) if t.handle == 3);
-        client.expect(wanted).await;
+        client.message(3).await;
     });
 }
 
 #[test]
 fn splits_large_messages_into_frames() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let body = "x".repeat(60_000);
         send(&amqp, &body).await;
         let mut client = Client::new(amqp.stream(1 << 20));
-        client.open_with_frames(4_096).await;
+        client.open_with(Open { max_frame_size: Some(4_096), ..Open::default() }).await;
         client.open_cbs().await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
         client.attached(2, Role::Receiver, C2D).await;

@@ -129,8 +129,7 @@ fn drops_the_tcp_connection_after_accepting_the_request() {
 
 #[test]
 fn requests_are_telemetry_if_fault_injection_is_disabled() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = device(&amqp, &LINKS).await;
         for _ in 0..2 {
             client.transfer(TELEMETRY, &request("KillTcp", 0.0, None)).await;

@@ -1,26 +1,25 @@
 //! Permissions of device links, and reasons to detach them (device-protocols.md 3.4, 3.5, 3.12).
 
 use ironhub_domain::device::DeviceStatus;
-use ironhub_wire::amqp::performative::{Detach, End, Performative};
+use ironhub_wire::amqp::performative::{End, Performative};
 use ironhub_wire::amqp::{Attach, Map, Role, Value};
 
-use super::{disable, id, modes, update};
-use crate::frontends::amqp::tests::client::{CHANNEL, Client};
+use super::{EVENTS, disable, id, modes, update};
+use crate::frontends::amqp::tests::client::CHANNEL;
 use crate::frontends::amqp::tests::frontend::Frontend;
 use crate::hub::test_hub::{HOST, OTHER_KEY, run};
 use crate::router::request::CloseReason;
 
 /// Returns the result of attaching a link, for a client with the tokens of `dev1` and its module `mod1`.
 fn check(role: Role, address: &str, expected: Option<&str>) {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         assert_eq!(client.put_own("devices/dev1/modules/mod1").await, 200);
         client.attach(2, role, address).await;
         match expected {
             None => drop(client.answer_to_attach(2).await),
             Some(condition) => {
-                assert_eq!(client.fault().await, ("detach", condition.to_owned()), "{address}");
+                assert_eq!(client.fault().await, format!("detach {condition}"), "{address}");
                 // No session was opened.
                 assert_eq!(amqp.probe.sessions(), 0);
             }
@@ -62,12 +61,10 @@ fn permits_links_by_address_and_direction() {
 
 #[test]
 fn policies_can_act_for_all_existing_devices() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         assert_eq!(client.put_token(HOST, "device", 3600).await, 200);
-        client.attached(2, Role::Sender, "/devices/dev1/messages/events").await;
+        client.attached(2, Role::Sender, EVENTS).await;
         client.attached(3, Role::Sender, "/devices/dev2/modules/mod1/messages/events").await;
         // The error does not reveal whether the identity exists.
         for (handle, address) in [
@@ -76,39 +73,33 @@ fn policies_can_act_for_all_existing_devices() {
             (6, "/devices/off/twin"),
         ] {
             client.attach(handle, Role::Sender, address).await;
-            let refused = ("detach", "amqp:unauthorized-access".to_owned());
-            assert_eq!(client.fault().await, refused, "{address}");
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access", "{address}");
         }
     });
 }
 
 #[test]
 fn acting_for_devices_requires_device_connect_and_the_scope() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let other = format!("{HOST}/devices/dev2");
         for (resource, policy) in [(HOST, "service"), (other.as_str(), "device")] {
-            let mut client = amqp.connect().await;
-            client.open_cbs().await;
+            let mut client = amqp.connect_cbs().await;
             assert_eq!(client.put_token(resource, policy, 3600).await, 200);
-            client.attach(2, Role::Sender, "/devices/dev1/messages/events").await;
-            let refused = ("detach", "amqp:unauthorized-access".to_owned());
-            assert_eq!(client.fault().await, refused, "{policy}");
+            client.attach(2, Role::Sender, EVENTS).await;
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access", "{policy}");
         }
     });
 }
 
 #[test]
 fn only_cbs_is_available_before_login() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect().await;
         for (handle, address) in
             (2..).zip(["/devices/dev1/messages/events", "/devices/nobody/twin", "/devices/dev1/x"])
         {
             client.attach(handle, Role::Sender, address).await;
-            let refused = ("detach", "amqp:unauthorized-access".to_owned());
-            assert_eq!(client.fault().await, refused, "{address}");
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access", "{address}");
         }
         client.open_cbs().await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
@@ -117,23 +108,24 @@ fn only_cbs_is_available_before_login() {
 
 #[test]
 fn identities_are_connected_while_they_have_links() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         let model = Map::default().with("com.microsoft:model-id", Value::string("dtmi:x;1"));
         let snd = ironhub_wire::amqp::performative::SenderSettleMode::Mixed;
         let rcv = ironhub_wire::amqp::performative::ReceiverSettleMode::First;
-        let attach = modes(2, Role::Sender, "/devices/dev1/messages/events", snd, rcv);
+        let attach = modes(2, Role::Sender, EVENTS, snd, rcv);
         client.attach_with(Attach { properties: Some(model), ..attach }).await;
         client.answer_to_attach(2).await;
         client.attached(3, Role::Receiver, "/devices/dev1/messages/devicebound").await;
         let dev1 = amqp.probe.requests("dev1");
         assert_eq!((dev1.is_open(), dev1.model_id.as_deref()), (true, Some("dtmi:x;1")));
         assert_eq!(amqp.probe.sessions(), 1);
-        detach(&mut client, 2).await;
-        detach(&mut client, 3).await;
+        for handle in [2, 3] {
+            client.detach(handle).await;
+            client.expect(|p| matches!(p, Performative::Detach(d) if d.handle == handle)).await;
+        }
         amqp.probe.until("dev1", |dev1| !dev1.is_open()).await;
-        client.attached(4, Role::Sender, "/devices/dev1/messages/events").await;
+        client.attached(4, Role::Sender, EVENTS).await;
         assert_eq!(amqp.probe.sessions(), 2);
         // Ending the AMQP session detaches its links.
         client.write(CHANNEL, Performative::End(End::default()), b"").await;
@@ -141,34 +133,24 @@ fn identities_are_connected_while_they_have_links() {
     });
 }
 
-async fn detach(client: &mut Client, handle: u32) {
-    let detach = Detach { handle, closed: true, error: None };
-    client.write(CHANNEL, Performative::Detach(detach), b"").await;
-    client.expect(|p| matches!(p, Performative::Detach(d) if d.handle == handle)).await;
-}
-
 #[test]
 fn a_newer_connection_replaces_the_session() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let events = "/devices/dev1/messages/events";
-        let mut alone = amqp.connect_device().await;
-        alone.attached(2, Role::Sender, events).await;
+    Frontend::run(async |amqp| {
+        let mut alone = amqp.connect_sender().await;
         let mut shared = amqp.connect_device().await;
         assert_eq!(shared.put_own("devices/dev2").await, 200);
         shared.attached(2, Role::Sender, "/devices/dev2/messages/events").await;
-        shared.attached(3, Role::Sender, events).await;
+        shared.attached(3, Role::Sender, EVENTS).await;
         // The connection closes, because it had no other identity.
-        assert_eq!(alone.fault().await, ("detach", "amqp:link:stolen".to_owned()));
-        assert_eq!(alone.fault().await, ("close", "amqp:link:stolen".to_owned()));
+        assert_eq!(alone.fault().await, "detach amqp:link:stolen");
+        assert_eq!(alone.fault().await, "close amqp:link:stolen");
         // The connection stays open, because it has another identity.
-        let mut newest = amqp.connect_device().await;
-        newest.attached(2, Role::Sender, events).await;
-        assert_eq!(shared.fault().await, ("detach", "amqp:link:stolen".to_owned()));
+        let mut newest = amqp.connect_sender().await;
+        assert_eq!(shared.fault().await, "detach amqp:link:stolen");
         shared.transfer(2, b"").await;
-        shared.expect(|p| matches!(p, Performative::Disposition(_))).await;
+        shared.next_disposition().await;
         newest.transfer(2, b"").await;
-        newest.expect(|p| matches!(p, Performative::Disposition(_))).await;
+        newest.next_disposition().await;
     });
 }
 
@@ -181,8 +163,7 @@ fn detaches_closed_sessions_with_the_reason() {
             (CloseReason::Deleted, "amqp:not-found"),
         ] {
             let amqp = Frontend::new().await;
-            let mut client = amqp.connect_device().await;
-            client.attached(2, Role::Sender, "/devices/dev1/messages/events").await;
+            let mut client = amqp.connect_sender().await;
             client.attached(3, Role::Receiver, "/devices/dev1/messages/devicebound").await;
             let hub = &amqp.hub;
             match reason {
@@ -191,7 +172,7 @@ fn detaches_closed_sessions_with_the_reason() {
                 _ => hub.leader.registry().delete_identity(&id("dev1").device, None).await.unwrap(),
             }
             for _ in 0..2 {
-                assert_eq!(client.fault().await, ("detach", expected.to_owned()), "{reason:?}");
+                assert_eq!(client.fault().await, format!("detach {expected}"), "{reason:?}");
             }
         }
     });
@@ -199,13 +180,12 @@ fn detaches_closed_sessions_with_the_reason() {
 
 #[test]
 fn limits_the_links_of_an_identity() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         for handle in 2..18 {
-            client.attached(handle, Role::Sender, "/devices/dev1/messages/events").await;
+            client.attached(handle, Role::Sender, EVENTS).await;
         }
-        client.attach(18, Role::Sender, "/devices/dev1/messages/events").await;
-        assert_eq!(client.fault().await, ("detach", "amqp:resource-limit-exceeded".to_owned()));
+        client.attach(18, Role::Sender, EVENTS).await;
+        assert_eq!(client.fault().await, "detach amqp:resource-limit-exceeded");
     });
 }

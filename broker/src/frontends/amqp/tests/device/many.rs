@@ -4,26 +4,21 @@ use std::ops::Range;
 
 use bytes::BytesMut;
 use futures_util::future::join_all;
-use ironhub_wire::amqp::frame::{FrameKind, put_frame};
+use ironhub_wire::amqp::client::{grant, put_performative};
 use ironhub_wire::amqp::performative::{Attach, Begin, Flow, Performative, Transfer};
 use ironhub_wire::amqp::{Role, Source, Target, Text};
 
 use super::{disable, id};
 use crate::frontends::amqp::tests::client::Client;
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::{HOST, run};
+use crate::hub::test_hub::HOST;
 
 const DEVICES: u16 = 900;
-
-/// Writes a frame for a channel into a buffer.
-fn put(out: &mut BytesMut, channel: u16, performative: Performative) {
-    put_frame(out, FrameKind::Amqp, channel, |out| performative.encode(out));
-}
 
 /// Each device has its own AMQP session. The names of the links are always the same.
 fn device(out: &mut BytesMut, channel: u16) {
     let begin = Begin { incoming_window: 1_000, outgoing_window: 1_000, ..Begin::default() };
-    put(out, channel, Performative::Begin(Box::new(begin)));
+    put_performative(out, channel, &Performative::Begin(Box::new(begin)), b"");
     let links = [
         ("TelemetrySenderLink", Role::Sender, "messages/events"),
         ("TelemetryReceiverLink", Role::Receiver, "messages/devicebound"),
@@ -42,18 +37,10 @@ fn device(out: &mut BytesMut, channel: u16) {
             target: Some(Target { address, ..Target::default() }),
             ..Attach::default()
         };
-        put(out, channel, Performative::Attach(Box::new(attach)));
+        put_performative(out, channel, &Performative::Attach(Box::new(attach)), b"");
     }
-    let credit = Flow {
-        next_incoming_id: Some(0),
-        incoming_window: 1_000,
-        outgoing_window: 1_000,
-        handle: Some(1),
-        delivery_count: Some(0),
-        link_credit: Some(10),
-        ..Flow::default()
-    };
-    put(out, channel, Performative::Flow(credit));
+    let credit = Flow { incoming_window: 1_000, outgoing_window: 1_000, ..grant(1, 0, 10) };
+    put_performative(out, channel, &Performative::Flow(credit), b"");
 }
 
 /// Registers the devices with these numbers, of which `dev1` and `dev2` exist already.
@@ -79,11 +66,9 @@ async fn all_attached(client: &mut Client) {
 
 #[test]
 fn devices_have_their_own_sessions_with_one_token() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         register(&amqp, 2..DEVICES + 2).await;
-        let mut client = Client::new(amqp.stream(16 << 20));
-        client.open().await;
+        let mut client = amqp.connect_with(16 << 20).await;
         client.open_cbs().await;
         assert_eq!(client.put_token(HOST, "device", 3600).await, 200);
         let mut out = BytesMut::new();
@@ -102,7 +87,7 @@ fn devices_have_their_own_sessions_with_one_token() {
                 settled: Some(true),
                 ..Transfer::default()
             };
-            put(&mut out, channel, Performative::Transfer(transfer));
+            put_performative(&mut out, channel, &Performative::Transfer(transfer), b"");
         }
         client.raw(&out).await;
         check_senders(&amqp, 2..DEVICES + 2).await;
@@ -114,7 +99,7 @@ fn devices_have_their_own_sessions_with_one_token() {
         // Closing the session of one device does not affect the others.
         disable(&amqp.hub, "dev5").await;
         for _ in 0..6 {
-            assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access");
         }
         let open = (2..DEVICES + 2).filter(|n| amqp.probe.requests(&format!("dev{n}")).is_open());
         assert_eq!(open.count(), usize::from(DEVICES) - 1);
@@ -123,11 +108,9 @@ fn devices_have_their_own_sessions_with_one_token() {
 
 #[test]
 fn one_amqp_session_can_carry_all_devices() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         register(&amqp, 1..10).await;
-        let mut client = Client::new(amqp.stream(1 << 20));
-        client.open().await;
+        let mut client = amqp.connect_with(1 << 20).await;
         client.open_cbs().await;
         for n in 1..=9 {
             assert_eq!(client.put_own(&format!("devices/dev{n}")).await, 200);

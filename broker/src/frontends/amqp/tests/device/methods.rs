@@ -5,16 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_wire::amqp::message::MessageBuilder;
-use ironhub_wire::amqp::performative::{
-    Detach, Performative, ReceiverSettleMode, SenderSettleMode,
-};
+use ironhub_wire::amqp::performative::{Performative, ReceiverSettleMode, SenderSettleMode};
 use ironhub_wire::amqp::{DeliveryState, MessageId, Properties, Role, Value};
 use tokio::task::JoinHandle;
 
 use super::{id, modes, paired};
-use crate::frontends::amqp::tests::client::{CHANNEL, Client};
+use crate::frontends::amqp::tests::client::Client;
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::run;
 
 const METHODS: &str = "/devices/dev1/methods/devicebound";
 
@@ -68,8 +65,7 @@ async fn respond(client: &mut Client, answer: &Bytes) -> DeliveryState {
 
 #[test]
 fn devices_are_online_with_both_links_of_a_pair() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         attach(&mut client, 2, Role::Sender, "methods:1").await;
         attach(&mut client, 3, Role::Receiver, "methods:2").await;
@@ -77,16 +73,14 @@ fn devices_are_online_with_both_links_of_a_pair() {
         assert!(!amqp.probe.requests("dev1").features.methods);
         attach(&mut client, 4, Role::Receiver, "methods:1").await;
         amqp.probe.until("dev1", |dev1| dev1.features.methods).await;
-        let detach = Detach { handle: 2, closed: true, error: None };
-        client.write(CHANNEL, Performative::Detach(detach), b"").await;
+        client.detach(2).await;
         amqp.probe.until("dev1", |dev1| !dev1.features.methods).await;
     });
 }
 
 #[test]
 fn accepts_responses_in_any_order() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = online(&amqp).await;
         let calls: Vec<_> = (0..20).map(|n| call(&amqp, n)).collect();
         let mut ids = Vec::new();
@@ -112,8 +106,7 @@ fn accepts_responses_in_any_order() {
 
 #[test]
 fn accepts_unknown_responses_and_rejects_malformed_ones() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = online(&amqp).await;
         let foreign = Some(MessageId::Uuid([1; 16]));
         let state = respond(&mut client, &answer(foreign.clone(), Value::Int(200))).await;
@@ -135,8 +128,7 @@ fn accepts_unknown_responses_and_rejects_malformed_ones() {
 
 #[test]
 fn calls_wait_for_credit() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = online(&amqp).await;
         client.grant(3, 0, 1).await;
         assert_eq!(client.put_own("devices/dev1").await, 200);

@@ -16,8 +16,9 @@ use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
 };
-use ironhub_wire::amqp::performative::{Performative, ReceiverSettleMode, SenderSettleMode};
-use ironhub_wire::amqp::{Attach, Map, Role, Source, Target, Text, Value};
+use ironhub_wire::amqp::client::attach;
+use ironhub_wire::amqp::performative::{ReceiverSettleMode, SenderSettleMode};
+use ironhub_wire::amqp::{Attach, Map, Role, Text, Value};
 
 use super::client::Client;
 use super::frontend::Frontend;
@@ -26,6 +27,8 @@ use crate::hub::test_hub::{HOST, KEY, TestHub, keys};
 
 /// Far in the future, in seconds since 1970.
 const FAR: u64 = 4_000_000_000;
+
+const EVENTS: &str = "/devices/dev1/messages/events";
 
 /// The thumbprint of the device `cert`.
 const SHA1: &str = "A94A8FE5CCB19BA61C4C0873D391E987982FBBD3";
@@ -84,9 +87,7 @@ impl Client {
     }
 
     pub async fn answer_to_attach(&mut self, handle: u32) -> Box<Attach> {
-        let wanted = |p: &Performative| matches!(p, Performative::Attach(a) if a.handle == handle);
-        let (answer, _) = self.expect(wanted).await;
-        let Performative::Attach(answer) = answer else { panic!("an attach") };
+        let answer = self.next_attach(handle).await;
         let granted = match answer.role {
             Role::Receiver => answer.target.as_ref().is_some_and(|t| t.address.is_some()),
             Role::Sender => answer.source.as_ref().is_some_and(|s| s.address.is_some()),
@@ -99,9 +100,15 @@ impl Client {
 impl Frontend {
     /// Opens a connection with the token of `dev1`. Links 0 and 1 are used.
     pub async fn connect_device(&self) -> Client {
-        let mut client = self.connect().await;
-        client.open_cbs().await;
+        let mut client = self.connect_cbs().await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
+        client
+    }
+
+    /// The same, with the telemetry link 2.
+    pub async fn connect_sender(&self) -> Client {
+        let mut client = self.connect_device().await;
+        client.attached(2, Role::Sender, EVENTS).await;
         client
     }
 }
@@ -114,19 +121,10 @@ pub fn modes(
     snd: SenderSettleMode,
     rcv: ReceiverSettleMode,
 ) -> Attach {
-    let address = Some(Text::from(address));
-    let (source, target) = match role {
-        Role::Sender => (None, address),
-        Role::Receiver => (address, None),
-    };
     Attach {
-        handle,
-        role,
         snd_settle_mode: Some(snd),
         rcv_settle_mode: Some(rcv),
-        source: Some(Source { address: source, ..Source::default() }),
-        target: Some(Target { address: target, ..Target::default() }),
-        ..Attach::default()
+        ..attach(handle, role, address)
     }
 }
 

@@ -3,17 +3,15 @@
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
-use ironhub_wire::amqp::frame::{FrameKind, put_frame};
+use ironhub_wire::amqp::client::put_performative;
 use ironhub_wire::amqp::message::{BATCH_FORMAT, MessageBuilder};
 use ironhub_wire::amqp::performative::{Close, Detach, End, Performative, Transfer};
 use ironhub_wire::amqp::{DeliveryState, Role};
 
+use super::EVENTS;
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::run;
 use crate::router::probe::Telemetry;
-
-const EVENTS: &str = "/devices/dev1/messages/events";
 
 fn message(body: &[u8]) -> Bytes {
     MessageBuilder::default().data(body).finish()
@@ -26,8 +24,7 @@ async fn bodies(amqp: &Frontend, count: usize) -> Vec<Bytes> {
 
 /// Returns the delivery ids and state of the next disposition.
 async fn outcome(client: &mut Client) -> (u32, u32, DeliveryState) {
-    let (found, _) = client.expect(|p| matches!(p, Performative::Disposition(_))).await;
-    let Performative::Disposition(found) = found else { panic!("a disposition") };
+    let found = client.next_disposition().await;
     assert!(found.settled && found.role == Role::Receiver);
     (found.first, found.last.unwrap_or(found.first), found.state.expect("a state"))
 }
@@ -43,10 +40,8 @@ fn condition(state: &DeliveryState) -> &str {
 
 /// Returns the delivery state of a message if telemetry is handled like this.
 fn check(telemetry: Telemetry, format: u32, message: &[u8], expected: &str) {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect_device().await;
-        client.attached(2, Role::Sender, EVENTS).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_sender().await;
         amqp.probe.set_telemetry(telemetry.clone());
         let delivery = client.transfer_of(2, format, false, message).await;
         let (first, last, state) = outcome(&mut client).await;
@@ -60,11 +55,9 @@ fn check(telemetry: Telemetry, format: u32, message: &[u8], expected: &str) {
 
 #[test]
 fn the_attach_reply_contains_the_maximum_size_and_credit() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
-        client.attach(2, Role::Sender, EVENTS).await;
-        let answer = client.answer_to_attach(2).await;
+        let answer = client.attached(2, Role::Sender, EVENTS).await;
         assert_eq!(answer.max_message_size, Some(262_144));
         let flow = |p: &Performative| matches!(p, Performative::Flow(f) if f.handle == Some(2));
         let (Performative::Flow(flow), _) = client.expect(flow).await else { panic!("a flow") };
@@ -96,10 +89,8 @@ fn accepts_stored_messages_and_reports_errors() {
 
 #[test]
 fn stores_batches_completely_and_settles_them_once() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect_device().await;
-        client.attached(2, Role::Sender, EVENTS).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_sender().await;
         let parts = [message(b"a"), message(b""), message(b"c")];
         let batch = parts.iter().fold(MessageBuilder::default(), |all, part| all.data(part));
         let delivery = client.transfer_of(2, BATCH_FORMAT, false, &batch.finish()).await;
@@ -117,10 +108,8 @@ fn stores_batches_completely_and_settles_them_once() {
 
 #[test]
 fn reassembles_messages_from_several_frames() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect_device().await;
-        client.attached(2, Role::Sender, EVENTS).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_sender().await;
         let body: Vec<u8> = (0..200_000u32).map(|n| n as u8).collect();
         let bytes = message(&body);
         let frames = bytes.chunks(4000).count();
@@ -141,10 +130,8 @@ fn reassembles_messages_from_several_frames() {
 
 #[test]
 fn accepts_messages_after_they_are_stored_with_one_disposition() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect_device().await;
-        client.attached(2, Role::Sender, EVENTS).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_sender().await;
         amqp.probe.set_telemetry(Telemetry::Held);
         let first = client.transfer(2, &message(b"0")).await;
         for n in 1..50 {
@@ -165,10 +152,8 @@ fn accepts_messages_after_they_are_stored_with_one_disposition() {
 
 #[test]
 fn stores_pre_settled_messages_and_returns_their_credit() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect_device().await;
-        client.attached(2, Role::Sender, EVENTS).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_sender().await;
         // More messages than the initial credit: credit is returned without a disposition.
         for n in 0..2_500u32 {
             client.transfer_of(2, 0, true, &message(&n.to_be_bytes())).await;
@@ -184,15 +169,13 @@ fn stores_pre_settled_messages_and_returns_their_credit() {
 
 #[test]
 fn stores_messages_that_arrived_before_the_end() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let detach = || Performative::Detach(Detach { handle: 2, closed: true, error: None });
         let end = End::default();
         let close = Close::default();
         let endings = [detach(), Performative::End(end), Performative::Close(close)];
         for (n, ending) in endings.into_iter().enumerate() {
-            let mut client = amqp.connect_device().await;
-            client.attached(2, Role::Sender, EVENTS).await;
+            let mut client = amqp.connect_sender().await;
             // In one write, so that the hub reads it at once.
             let mut out = bytes::BytesMut::new();
             for delivery in 0..10 {
@@ -202,12 +185,10 @@ fn stores_messages_that_arrived_before_the_end() {
                     settled: Some(true),
                     ..Transfer::default()
                 };
-                put_frame(&mut out, FrameKind::Amqp, CHANNEL, |out| {
-                    Performative::Transfer(transfer).encode(out);
-                });
+                put_performative(&mut out, CHANNEL, &Performative::Transfer(transfer), b"");
             }
             let channel = if matches!(ending, Performative::Close(_)) { 0 } else { CHANNEL };
-            put_frame(&mut out, FrameKind::Amqp, channel, |out| ending.encode(out));
+            put_performative(&mut out, channel, &ending, b"");
             client.raw(&out).await;
             assert_eq!(bodies(&amqp, 10 * (n + 1)).await.len(), 10 * (n + 1));
         }
@@ -216,10 +197,8 @@ fn stores_messages_that_arrived_before_the_end() {
 
 #[test]
 fn limits_the_size_of_telemetry_in_flight() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = Client::new(amqp.stream(64 * 1024));
-        client.open().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_with(64 * 1024).await;
         client.open_cbs().await;
         assert_eq!(client.put_own("devices/dev1").await, 200);
         client.attached(2, Role::Sender, EVENTS).await;

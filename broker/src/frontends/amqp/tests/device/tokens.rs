@@ -2,32 +2,26 @@
 
 use std::time::Duration;
 
-use ironhub_wire::amqp::performative::Performative;
 use ironhub_wire::amqp::{MessageId, Role, Value};
 
-use super::{FAR, disable, own_token};
+use super::{EVENTS, FAR, disable, own_token};
 use crate::client::sas::{KeyForm, token};
 use crate::clock;
 use crate::frontends::amqp::tests::client::status;
 use crate::frontends::amqp::tests::frontend::Frontend;
 use crate::hub::test_hub::{HOST, POLICY_KEY, run};
 
-const EVENTS: &str = "/devices/dev1/messages/events";
-
 /// Returns the status code of a put-token request, and whether the client may then send telemetry for `path`.
 fn check(audience: &str, token: String, path: &str, expected: i64) {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         assert_eq!(client.put(audience, token.clone()).await, expected, "{audience}");
         let address = format!("/{path}/messages/events");
         client.attach(2, Role::Sender, &address).await;
         if expected == 200 {
             client.answer_to_attach(2).await;
         } else {
-            let refused = ("detach", "amqp:unauthorized-access".to_owned());
-            assert_eq!(client.fault().await, refused, "{audience}");
+            assert_eq!(client.fault().await, "detach amqp:unauthorized-access", "{audience}");
         }
     });
 }
@@ -59,17 +53,13 @@ fn accepts_all_forms_of_audiences() {
 
 #[test]
 fn a_module_token_with_the_audience_of_its_device_is_valid_only_for_the_module() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         let token = own_token("devices/dev1/modules/mod1", FAR);
         assert_eq!(client.put(&format!("{HOST}/devices/dev1"), token).await, 200);
         client.attach(2, Role::Sender, EVENTS).await;
-        let refused = ("detach", "amqp:unauthorized-access".to_owned());
-        assert_eq!(client.fault().await, refused);
-        client.attach(3, Role::Sender, "/devices/dev1/modules/mod1/messages/events").await;
-        client.answer_to_attach(3).await;
+        assert_eq!(client.fault().await, "detach amqp:unauthorized-access");
+        client.attached(3, Role::Sender, "/devices/dev1/modules/mod1/messages/events").await;
     });
 }
 
@@ -95,8 +85,7 @@ fn refuses_invalid_tokens() {
 
 #[test]
 fn malformed_requests_return_400() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         let body = Value::String(own_token("devices/dev1", FAR).into());
         let kind = ("type", "servicebus.windows.net:sastoken");
@@ -117,10 +106,8 @@ fn malformed_requests_return_400() {
 
 #[test]
 fn responses_keep_the_order_and_the_type_of_the_message_id() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         let kind = "servicebus.windows.net:sastoken";
         let ids = [
             MessageId::Ulong(0),
@@ -149,8 +136,7 @@ fn responses_keep_the_order_and_the_type_of_the_message_id() {
 fn renewing_a_token_keeps_links_and_updates_the_session() {
     run(|| async {
         let amqp = Frontend::with_options(|options| options.token_grace = Duration::ZERO).await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+        let mut client = amqp.connect_cbs().await;
         let soon = |seconds| own_token("devices/dev1", clock::now().0 / 1000 + seconds);
         let audience = format!("{HOST}/devices/dev1");
         assert_eq!(client.put(&audience, soon(2)).await, 200);
@@ -160,7 +146,7 @@ fn renewing_a_token_keeps_links_and_updates_the_session() {
         tokio::time::sleep(Duration::from_millis(2500)).await;
         // The old token has expired, but the link stays attached.
         client.transfer(2, b"").await;
-        client.expect(|p| matches!(p, Performative::Disposition(_))).await;
+        client.next_disposition().await;
     });
 }
 
@@ -168,17 +154,16 @@ fn renewing_a_token_keeps_links_and_updates_the_session() {
 fn an_expired_token_detaches_only_its_own_links() {
     run(|| async {
         let amqp = Frontend::with_options(|options| options.token_grace = Duration::ZERO).await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+        let mut client = amqp.connect_cbs().await;
         let soon = own_token("devices/dev2", clock::now().0 / 1000 + 2);
         assert_eq!(client.put_own("devices/dev1").await, 200);
         assert_eq!(client.put(&format!("{HOST}/devices/dev2"), soon).await, 200);
         client.attached(2, Role::Sender, EVENTS).await;
         client.attached(3, Role::Sender, "/devices/dev2/messages/events").await;
-        assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:unauthorized-access");
         amqp.probe.until("dev2", |dev2| !dev2.is_open()).await;
         client.transfer(2, b"").await;
-        client.expect(|p| matches!(p, Performative::Disposition(_))).await;
+        client.next_disposition().await;
     });
 }
 
@@ -186,22 +171,20 @@ fn an_expired_token_detaches_only_its_own_links() {
 fn device_links_stay_for_the_grace_period() {
     run(|| async {
         let amqp = Frontend::with_settings(|settings| settings.amqp_sas_grace_seconds = 2).await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+        let mut client = amqp.connect_cbs().await;
         let expires = clock::now().0 / 1000 + 2;
         let token = own_token("devices/dev1", expires);
         assert_eq!(client.put(&format!("{HOST}/devices/dev1"), token).await, 200);
         client.attached(2, Role::Sender, EVENTS).await;
-        assert_eq!(client.fault().await, ("detach", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "detach amqp:unauthorized-access");
         assert!(clock::now().0 >= (expires + 2) * 1000);
-        assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "close amqp:unauthorized-access");
     });
 }
 
 #[test]
 fn a_connection_without_links_ends_with_its_last_credential() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         assert_eq!(client.put_own("devices/dev2").await, 200);
         disable(&amqp.hub, "dev1").await;
@@ -209,32 +192,28 @@ fn a_connection_without_links_ends_with_its_last_credential() {
         // The other token is still valid.
         assert_eq!(client.put_own("devices/dev2").await, 200);
         disable(&amqp.hub, "dev2").await;
-        assert_eq!(client.fault().await, ("close", "amqp:unauthorized-access".to_owned()));
+        assert_eq!(client.fault().await, "close amqp:unauthorized-access");
     });
 }
 
 #[test]
 fn a_refused_token_does_not_affect_other_links() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect_device().await;
-        client.attached(2, Role::Sender, EVENTS).await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_sender().await;
         assert_eq!(client.put(&format!("{HOST}/devices/dev1"), "garbage".into()).await, 401);
         assert_eq!(client.put_own("devices/dev2").await, 200);
         let expired = own_token("devices/dev2", 1_000_000_000);
         assert_eq!(client.put(&format!("{HOST}/devices/dev2"), expired).await, 401);
         client.attached(3, Role::Sender, "/devices/dev2/messages/events").await;
         client.transfer(2, b"").await;
-        client.expect(|p| matches!(p, Performative::Disposition(_))).await;
+        client.next_disposition().await;
     });
 }
 
 #[test]
 fn limits_the_tokens_of_a_connection() {
-    run(|| async {
-        let amqp = Frontend::new().await;
-        let mut client = amqp.connect().await;
-        client.open_cbs().await;
+    Frontend::run(async |amqp| {
+        let mut client = amqp.connect_cbs().await;
         client.grant(1, 0, 10_000).await;
         // The connection keeps one token for each audience.
         let token = own_token("devices/dev1", FAR);

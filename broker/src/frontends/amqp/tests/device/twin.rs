@@ -3,15 +3,12 @@
 use bytes::Bytes;
 use ironhub_domain::twin::DesiredNotice;
 use ironhub_wire::amqp::message::MessageBuilder;
-use ironhub_wire::amqp::performative::{
-    Detach, Performative, ReceiverSettleMode, SenderSettleMode,
-};
+use ironhub_wire::amqp::performative::{Performative, ReceiverSettleMode, SenderSettleMode};
 use ironhub_wire::amqp::{DeliveryState, Message, MessageId, Properties, Role, Value};
 
 use super::{id, modes, paired};
-use crate::frontends::amqp::tests::client::{CHANNEL, Client};
+use crate::frontends::amqp::tests::client::Client;
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::run;
 use crate::router::request::Push;
 
 const TWIN: &str = "/devices/dev1/twin";
@@ -64,8 +61,7 @@ fn check(
     version: Option<u64>,
     answered: impl Fn(&[u8]) -> bool,
 ) {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, Some("twin:1")).await;
         for id in [
@@ -121,8 +117,7 @@ fn errors_are_json() {
 
 #[test]
 fn settles_requests_before_the_response() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, None).await;
         let delivery = client.transfer(2, &request(None, &[operation("GET")], b"")).await;
@@ -146,8 +141,7 @@ async fn change_desired(amqp: &Frontend, times: usize) {
 
 #[test]
 fn sends_desired_properties_only_to_subscribers() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, Some("twin:1")).await;
         assert!(!amqp.probe.requests("dev1").features.desired);
@@ -179,8 +173,7 @@ fn sends_desired_properties_only_to_subscribers() {
 
 #[test]
 fn notifications_wait_for_credit_in_order() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, None).await;
         client.transfer_of(2, 0, true, &request(None, &[operation("PUT"), DESIRED], b"")).await;
@@ -200,20 +193,17 @@ fn notifications_wait_for_credit_in_order() {
 
 #[test]
 fn each_pair_of_links_has_its_own_responses() {
-    run(|| async {
-        let amqp = Frontend::new().await;
+    Frontend::run(async |amqp| {
         let mut client = amqp.connect_device().await;
         attach_pair(&mut client, 2, Some("twin:a")).await;
         attach_pair(&mut client, 4, Some("twin:b")).await;
         for requests in [4, 2] {
             let put = request(None, &[operation("PUT"), DESIRED], b"");
             client.transfer_of(requests, 0, true, &put).await;
-            let (found, _) = client.expect(|p| matches!(p, Performative::Transfer(_))).await;
-            assert!(matches!(found, Performative::Transfer(t) if t.handle == requests + 1));
+            assert_eq!(client.next_transfer().await.0.handle, requests + 1);
         }
         for (handle, desired) in [(5, true), (3, false)] {
-            let detach = Detach { handle, closed: true, error: None };
-            client.write(CHANNEL, Performative::Detach(detach), b"").await;
+            client.detach(handle).await;
             client.expect(|p| matches!(p, Performative::Detach(d) if d.handle == handle)).await;
             amqp.probe.until("dev1", |dev1| dev1.features.desired == desired).await;
         }
