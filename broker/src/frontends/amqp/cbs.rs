@@ -34,12 +34,6 @@ pub(super) struct PresentedToken {
     pub(super) bearer: ClaimedBearer,
 }
 
-impl PresentedToken {
-    fn without_audience(token: String, bearer: ClaimedBearer) -> Self {
-        Self { audience: String::new(), token, bearer }
-    }
-}
-
 /// The policy or device that a token claims to belong to.
 #[derive(Clone, Debug)]
 pub(super) enum ClaimedBearer {
@@ -111,22 +105,24 @@ pub(super) fn plain(
     context: &AmqpContext,
     now: UnixMs,
 ) -> Result<PresentedToken, HubError> {
-    if !user.contains('@') {
+    let (token, bearer) = if !user.contains('@') {
         let (token, principal) = login_with_key(user, token, context, now)?;
-        return Ok(PresentedToken::without_audience(token, ClaimedBearer::Policy(principal)));
-    }
-    if let Some((policy, _hub)) = user.split_once("@sas.root.") {
+        (token, ClaimedBearer::Policy(principal))
+    } else if let Some((policy, _hub)) = user.split_once("@sas.root.") {
         let principal = verify(token, context, now)?.1?;
         if principal.policy != policy {
             return Err(HubError::Unauthorized(
                 "the token was signed with the key of another policy".to_owned(),
             ));
         }
-        return Ok(PresentedToken::without_audience(
-            token.to_owned(),
-            ClaimedBearer::Policy(principal),
-        ));
-    }
+        (token.to_owned(), ClaimedBearer::Policy(principal))
+    } else {
+        (token.to_owned(), ClaimedBearer::Identities(vec![identity_of_user(user, context)?], None))
+    };
+    Ok(PresentedToken { audience: String::new(), token, bearer })
+}
+
+fn identity_of_user(user: &str, context: &AmqpContext) -> Result<IdentityId, HubError> {
     let (name, hub) = user.rsplit_once("@sas.").ok_or_else(|| {
         let text = "must have the form POLICY@sas.root.HUB or DEVICE@sas.HUB";
         HubError::Unauthorized(format!("user name {user:?} {text}"))
@@ -142,16 +138,12 @@ pub(super) fn plain(
     if !is_ours {
         return Err(HubError::Unauthorized(format!("user name {user:?} names another hub")));
     }
-    let identity = match name.split_once('/') {
+    Ok(match name.split_once('/') {
         None => IdentityId::device(DeviceId::new(name)?),
         Some((device, module)) => {
             IdentityId::module(DeviceId::new(device)?, ModuleId::new(module)?)
         }
-    };
-    Ok(PresentedToken::without_audience(
-        token.to_owned(),
-        ClaimedBearer::Identities(vec![identity], None),
-    ))
+    })
 }
 
 /// Creates a token from the key of a policy, so that all checks of tokens, including revocation, also apply to logins

@@ -104,3 +104,8 @@ impl AmqpContext {
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// Converts to a long of AMQP. Times, counts and log positions are far below its maximum.
+fn long(n: u64) -> i64 {
+    i64::try_from(n).unwrap_or(i64::MAX)
+}

@@ -16,6 +16,7 @@ use ironhub_wire::amqp::{
 use super::OUTPUT_BYTES_MAX;
 use super::inbox::DeviceInbox;
 use super::operation::Settle;
+use crate::frontends::amqp::long;
 use crate::frontends::session::default_c2d_address;
 use crate::router::DeviceSession;
 use crate::router::request::Push;
@@ -203,11 +204,6 @@ fn standard(message: &C2dMessage, identity: &IdentityId) -> Properties {
         creation_time: system.creation_time.map(|time| long(time.0)),
         ..Properties::default()
     }
-}
-
-/// Times and counts are far below the maximum of a long.
-fn long(n: u64) -> i64 {
-    i64::try_from(n).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

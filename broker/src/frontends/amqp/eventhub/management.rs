@@ -9,10 +9,10 @@ use ironhub_domain::partition::EventLog;
 use ironhub_wire::amqp::{Array, Map, Text, Value, condition};
 
 use super::receive::find_partition;
-use super::render::{last_offset, last_sequence, long};
+use super::render::{last_offset, last_sequence};
 use super::{missing, no_partition};
 use crate::frontends::amqp::requests::{Request, Response};
-use crate::frontends::amqp::{address, errors};
+use crate::frontends::amqp::{address, errors, long};
 use crate::leader::event_source::EventSource;
 
 const EVENT_HUB: &str = "com.microsoft:eventhub";

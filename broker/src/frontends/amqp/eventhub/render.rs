@@ -8,6 +8,8 @@ use ironhub_wire::amqp::codec::Compound;
 use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::{MessageId, Properties, Symbol, Text};
 
+use crate::frontends::amqp::long;
+
 /// Space for annotations and system properties, so that most messages are encoded without a reallocation.
 const AROUND_BYTES: usize = 640;
 
@@ -44,11 +46,6 @@ pub(super) fn last_offset(log: &EventLog) -> String {
 /// Sequence number of the newest event; -1 if there was none yet.
 pub(super) fn last_sequence(log: &EventLog) -> i64 {
     long(log.next_sequence) - 1
-}
-
-/// Log positions are far below the maximum of a long.
-pub(super) fn long(n: u64) -> i64 {
-    i64::try_from(n).unwrap_or(i64::MAX)
 }
 
 fn runtime_metrics(map: &mut Compound<'_>, log: &EventLog, read_at: UnixMs) {

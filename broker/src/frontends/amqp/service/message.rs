@@ -53,19 +53,13 @@ pub(super) fn read(bytes: &Bytes) -> Result<(IdentityId, C2dMessage), Error> {
             )));
         }
     }
-    let user_id = match &properties.user_id {
-        None => None,
-        Some(user) => Some(
-            std::str::from_utf8(user)
-                .map_err(|_| argument_error("user-id must be UTF-8".into()))?
-                .to_owned(),
-        ),
-    };
+    let user_id = properties.user_id.as_deref().map(std::str::from_utf8).transpose();
+    let user_id = user_id.map_err(|_| argument_error("user-id must be UTF-8".into()))?;
     let system = C2dProperties {
         to: (to != default_c2d_address(&identity)).then(|| to.to_owned()),
         message_id: read_id(properties.message_id)?,
         correlation_id: read_id(properties.correlation_id)?,
-        user_id,
+        user_id: user_id.map(str::to_owned),
         content_type: properties.content_type.map(|symbol| symbol.as_str().to_owned()),
         content_encoding: properties.content_encoding.map(|symbol| symbol.as_str().to_owned()),
         creation_time: properties.creation_time.and_then(read_time),
@@ -96,10 +90,7 @@ fn address(to: &str) -> Option<IdentityId> {
     }
     Some(IdentityId {
         device: DeviceId::new(&id(device)).ok()?,
-        module: match module {
-            Some(module) => Some(ModuleId::new(&id(module)).ok()?),
-            None => None,
-        },
+        module: module.map(|module| ModuleId::new(&id(module))).transpose().ok()?,
     })
 }
 

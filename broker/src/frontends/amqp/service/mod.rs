@@ -41,15 +41,9 @@ pub(super) enum ServiceNode {
 impl ServiceNode {
     /// Parses an address without scheme, host, and slashes at both ends.
     pub(super) fn parse(path: &str) -> Option<Self> {
-        if path.eq_ignore_ascii_case("messages/devicebound") {
-            Some(Self::DeviceBound)
-        } else if path.eq_ignore_ascii_case("messages/servicebound/feedback") {
-            Some(Self::Notices(NoticeKind::Feedback))
-        } else if path.eq_ignore_ascii_case("messages/servicebound/filenotifications") {
-            Some(Self::Notices(NoticeKind::FileUpload))
-        } else {
-            None
-        }
+        let notices = [NoticeKind::Feedback, NoticeKind::FileUpload].map(Self::Notices);
+        let mut nodes = [Self::DeviceBound].into_iter().chain(notices);
+        nodes.find(|node| path.eq_ignore_ascii_case(node.path()))
     }
 
     /// The path that the scope of a token must include.

@@ -21,7 +21,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::frontends::amqp::errors;
+use crate::frontends::amqp::{errors, long};
 use crate::router::Router;
 
 /// Interval for polling if the link has credit.
@@ -288,7 +288,7 @@ fn render(batch: &NoticeBatch, hub_host: &str) -> Bytes {
         (FILE_UPLOAD_TYPE, one)
     };
     let newest = batch.notices.iter().map(Notice::at).max().unwrap_or_default();
-    let enqueued = i64::try_from(newest.0).unwrap_or(i64::MAX);
+    let enqueued = long(newest.0);
     // The C# SDK requires a user id, so the name of the hub is used.
     let hub_name = hub_host.split('.').next().unwrap_or(hub_host);
     let properties = Properties {
