@@ -5,7 +5,7 @@
 //! | Azure Blob Storage, Azurite | a service SAS for one blob, `rw` | every SDK: blocks or one request |
 //! | S3 and compatible services | a pre-signed PUT | programs that send a plain PUT; SDKs support only Azure's protocol |
 //!
-//! The hub itself only checks whether a blob exists, or deletes it, through `object_store`. It signs URLs for Azure
+//! The hub itself only checks whether a blob exists, through `object_store`. It signs URLs for Azure
 //! itself, because that crate signs the encoded name, which Azure refuses if the name has a space, and because its URLs
 //! permit only writing.
 
@@ -120,14 +120,6 @@ impl RemoteStorage {
             last_modified: UnixMs(modified),
             uri: format!("{}/{}", self.base, name.url_path()),
         }))
-    }
-
-    /// See [`super::Storage::delete`].
-    pub async fn delete(&self, name: &BlobName) -> Result<(), BlobError> {
-        match self.objects.delete(&path(name)?).await {
-            Err(object_store::Error::NotFound { .. }) => Err(BlobError::NotFound),
-            outcome => outcome.map_err(remote),
-        }
     }
 }
 
@@ -337,7 +329,6 @@ mod tests {
         let storage = azure_storage(Some("http://127.0.0.1:1"));
         let name = BlobName::of_device("d1", "a").unwrap();
         assert!(matches!(storage.stat(&name).await, Err(BlobError::Remote(_))));
-        assert!(matches!(storage.delete(&name).await, Err(BlobError::Remote(_))));
     }
 
     #[test]

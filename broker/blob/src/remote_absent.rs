@@ -38,11 +38,6 @@ impl RemoteStorage {
     pub async fn stat(&self, _: &BlobName) -> Result<Option<BlobFacts>, BlobError> {
         match *self {}
     }
-
-    /// See [`super::Storage::delete`].
-    pub async fn delete(&self, _: &BlobName) -> Result<(), BlobError> {
-        match *self {}
-    }
 }
 
 #[cfg(test)]

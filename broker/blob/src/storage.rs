@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::auth::CredentialMark;
-use ironhub_domain::blob::Conditions;
 use ironhub_domain::time::UnixMs;
 use ironhub_net::outbound::Outbound;
 
@@ -169,15 +168,5 @@ impl Storage {
             last_modified: blob.modified,
             uri: format!("https://{}/{CONTAINER}/{}", self.hostname, name.url_path()),
         }))
-    }
-
-    /// Deletes a blob. [`BlobError::NotFound`] if it does not exist.
-    pub async fn delete(&self, name: &BlobName) -> Result<(), BlobError> {
-        if let Some(remote) = &self.uploads_elsewhere {
-            return remote.delete(name).await;
-        }
-        let uploads = self.service.containers.uploads();
-        // The time of a deletion is not stored.
-        uploads.delete(name, Conditions::default(), uploads.stamp(UnixMs(0))).await
     }
 }

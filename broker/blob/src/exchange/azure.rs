@@ -60,10 +60,6 @@ impl AzureContainer {
         let objects = self.objects.clone();
         Ok(Writer { objects, path: path(name)?, upload: None, buffer: Vec::new() })
     }
-
-    pub(super) async fn delete(&self, name: &BlobName) -> Result<(), BlobError> {
-        self.objects.delete(&path(name)?).await.map_err(to_blob_error)
-    }
 }
 
 pub(super) struct Reader {

@@ -24,10 +24,6 @@ impl AzureContainer {
     pub(super) fn write(&self, _: &BlobName) -> Result<Writer, BlobError> {
         match *self {}
     }
-
-    pub(super) async fn delete(&self, _: &BlobName) -> Result<(), BlobError> {
-        match *self {}
-    }
 }
 
 pub(super) enum Reader {}

@@ -84,12 +84,6 @@ impl LocalContainer {
             Err(error) => Err(error),
         }
     }
-
-    pub(super) async fn delete(&self, name: &BlobName, now: UnixMs) -> Result<(), BlobError> {
-        self.grant(Permission::Delete, now)?;
-        let container = self.service.containers.get_current(&self.name).await?;
-        container.delete(name, Conditions::default(), container.stamp(now)).await
-    }
 }
 
 pub(super) struct Reader {

@@ -80,15 +80,6 @@ impl SasContainer {
         };
         Ok(BlobWriter { writer, bytes: 0 })
     }
-
-    /// Deletes a blob. Needs the permission `d`. [`BlobError::NotFound`] if the blob does not exist. In an external
-    /// container this is a batch request with one blob, which Azure and Azurite support, but other hubs do not.
-    pub async fn delete(&self, name: &BlobName, now: UnixMs) -> Result<(), BlobError> {
-        match &self.0 {
-            Location::Local(container) => container.delete(name, now).await,
-            Location::Azure(container) => container.delete(name).await,
-        }
-    }
 }
 
 /// Reads the content of a blob from its beginning.

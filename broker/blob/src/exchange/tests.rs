@@ -44,6 +44,11 @@ impl TestStorage {
         SasContainer::open(&self.service, "hub.test", &self.url(permissions), &outbound(), NOW)
             .unwrap()
     }
+
+    async fn delete_blob(&self) {
+        let exports = self.service.containers.get(&ContainerName::new("exports").unwrap()).unwrap();
+        exports.delete(&blob(), Default::default(), exports.stamp(NOW)).await.unwrap();
+    }
 }
 
 fn blob() -> BlobName {
@@ -102,9 +107,8 @@ async fn written_blob_is_read_line_by_line() {
         assert_eq!(write(&container, text).await.unwrap(), text.len() as u64);
         assert_eq!(read(&container).await.unwrap(), lines, "{text:?}");
     }
-    container.delete(&blob(), NOW).await.unwrap();
+    hub.delete_blob().await;
     assert!(matches!(read(&container).await, Err(BlobError::NotFound)));
-    assert!(matches!(container.delete(&blob(), NOW).await, Err(BlobError::NotFound)));
 }
 
 #[tokio::test]
@@ -166,7 +170,6 @@ async fn token_is_limited_by_its_permissions_and_expiry() {
     };
     assert_eq!(shown(read(&hub.open("wl")).await.map(|_| ())), no);
     assert_eq!(shown(write(&hub.open("rl"), "x").await.map(|_| ())), no);
-    assert_eq!(shown(hub.open("rw").delete(&blob(), NOW).await), no);
     let late = hub.open(ALL).read(&blob(), UNTIL).await.map(|_| ());
     assert_eq!(shown(late), Err(SasError::Expired));
     let expired = SasContainer::open(&hub.service, "hub.test", &hub.url(ALL), &outbound(), UNTIL);
@@ -238,7 +241,7 @@ async fn external_container_is_read_and_written_over_http() {
     write(&here, &line.repeat(150)).await.unwrap();
     assert!(matches!(reader.next().await, Err(BlobError::ConditionNotMet)));
 
-    here.delete(&blob(), NOW).await.unwrap();
+    hub.delete_blob().await;
     assert!(matches!(there.read(&blob(), NOW).await.map(|_| ()), Err(BlobError::NotFound)));
     let reader_only = over_the_wire(&hub, "r").await;
     assert!(write(&reader_only, "x").await.is_err());
