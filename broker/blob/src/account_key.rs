@@ -137,7 +137,7 @@ impl SasKey {
     }
 }
 
-fn hmac(key: &[u8], text: &str) -> Hmac<Sha256> {
+pub(super) fn hmac(key: &[u8], text: &str) -> Hmac<Sha256> {
     #[expect(clippy::expect_used, reason = "HMAC takes keys of any length")]
     let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("a key of any length");
     mac.update(text.as_bytes());

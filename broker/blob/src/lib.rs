@@ -47,7 +47,7 @@ pub use exchange::{BlobReader, BlobWriter, Lines, SasContainer};
 pub use files::CHUNK_BYTES;
 pub use name::{BlobName, NameError};
 pub use remote::RemoteStorage;
-pub use service::{BlobService, CONTAINER, ConnectionStrings, UploadLimits};
+pub use service::{BlobService, CONTAINER, ConnectionStrings};
 pub use settings::{Secret, StorageSettings, UploadStorage};
 pub use state::ReplicatedState;
 pub use storage::{BlobFacts, Storage, UploadTarget};

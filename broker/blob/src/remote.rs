@@ -15,9 +15,10 @@ use std::time::Duration;
 use anyhow::Context;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hmac::{Hmac, Mac};
+use hmac::Mac;
 use hyper::Method;
 use ironhub_client::percent;
+use ironhub_client::storage_key::expiry;
 use ironhub_domain::time::UnixMs;
 use ironhub_net::outbound::{ObjectClient, Outbound};
 use object_store::aws::{AmazonS3, AmazonS3Builder};
@@ -25,11 +26,8 @@ use object_store::azure::MicrosoftAzureBuilder;
 use object_store::path::Path;
 use object_store::signer::Signer;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
-use sha2::Sha256;
-use time::OffsetDateTime;
-use time::format_description::BorrowedFormatItem;
-use time::macros::format_description;
 
+use super::account_key::hmac;
 use super::error::BlobError;
 use super::name::BlobName;
 use super::sas::UPLOAD;
@@ -38,9 +36,6 @@ use crate::{Secret, UploadStorage};
 
 /// The version of Azure's tokens. All versions from 2020-12-06 have the same string to sign.
 const SAS_VERSION: &str = "2023-11-03";
-/// Azure expects whole seconds.
-const SAS_TIME: &[BorrowedFormatItem<'_>] =
-    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 
 /// Devices wait for these requests, so there are few retries and short timeouts.
 const RETRIES_MAX: usize = 2;
@@ -198,7 +193,7 @@ fn host(url: &str) -> String {
     url.split_once("://").map_or(url, |(_, host)| host).to_owned()
 }
 
-fn path(name: &BlobName) -> Result<Path, BlobError> {
+pub(crate) fn path(name: &BlobName) -> Result<Path, BlobError> {
     Path::parse(name.as_str()).map_err(|error| BlobError::Remote(error.to_string()))
 }
 
@@ -216,11 +211,8 @@ struct AccountKey {
 
 impl AccountKey {
     fn token(&self, name: &BlobName, expires: UnixMs) -> String {
-        let seconds = i64::try_from(expires.0 / 1000).unwrap_or(i64::MAX);
-        let until = OffsetDateTime::from_unix_timestamp(seconds)
-            .ok()
-            .and_then(|until| until.format(SAS_TIME).ok())
-            .unwrap_or_default();
+        // Azure expects whole seconds.
+        let until = expiry(UnixMs(expires.0 / 1000 * 1000));
         let signature = self.sign(SAS_VERSION, name, &until);
         format!(
             "?sv={SAS_VERSION}&sr=b&sp={UPLOAD}&se={}&sig={}",
@@ -235,10 +227,7 @@ impl AccountKey {
         // scope, and five response headers.
         let fields =
             [UPLOAD, "", until, &resource, "", "", "", version, "b", "", "", "", "", "", "", ""];
-        let mut mac = Hmac::<Sha256>::new_from_slice(&self.secret)
-            .unwrap_or_else(|_| unreachable!("HMAC takes a key of any length"));
-        mac.update(fields.join("\n").as_bytes());
-        STANDARD.encode(mac.finalize().into_bytes())
+        STANDARD.encode(hmac(&self.secret, &fields.join("\n")).finalize().into_bytes())
     }
 }
 

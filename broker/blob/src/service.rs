@@ -26,7 +26,7 @@ use super::quota::Quota;
 use super::sas::{ALL, Resource, SasError, SasKey};
 use super::signing_key::SigningKey;
 use super::state::ReplicatedState;
-use super::transfer_slots::{TransferSlot, TransferSlots};
+use super::transfer_slots::TransferSlots;
 
 /// The container of uploads, and the first path segment of its URLs on the hub's host. No other API of the hub has
 /// paths that begin with it.
@@ -84,15 +84,6 @@ fn account_endpoint(host: &str) -> String {
     }
 }
 
-/// Limits of uploaded files.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct UploadLimits {
-    /// Most bytes per device; `None` is unlimited.
-    pub device_bytes: Option<u64>,
-    /// Age in milliseconds at which an uploaded file is deleted; `None` keeps it.
-    pub retention_ms: Option<u64>,
-}
-
 /// The hub's own blob endpoint.
 pub struct BlobService {
     /// The containers.
@@ -106,6 +97,7 @@ pub struct BlobService {
     /// Limits the lists of blobs that are in memory. Never held while a task waits for a client.
     pub(super) blob_lists: Semaphore,
     pub(super) quota: Quota,
+    /// Age in milliseconds at which an uploaded file is deleted; `None` keeps it.
     pub(super) retention_ms: Mutex<Option<u64>>,
     next_scan: Mutex<Instant>,
 }
@@ -118,7 +110,7 @@ impl BlobService {
         files: Arc<Files>,
         now: UnixMs,
     ) -> anyhow::Result<Arc<Self>> {
-        let containers = Containers::open(uploads(), state, files, now).await;
+        let containers = Containers::open(ContainerName::new(CONTAINER)?, state, files, now).await;
         Ok(Arc::new(Self {
             containers: containers.context("creating the container of uploads")?,
             key: SigningKey::open(data_dir.join(KEY_FILE))?,
@@ -130,12 +122,6 @@ impl BlobService {
             retention_ms: Mutex::default(),
             next_scan: Mutex::new(Instant::now()),
         }))
-    }
-
-    /// Changes the limits of uploaded files. A new service has none.
-    pub fn limit_uploads(&self, limits: UploadLimits) {
-        self.quota.set_max(limits.device_bytes);
-        *self.retention_ms.lock() = limits.retention_ms;
     }
 
     /// Creates the query, including `?`, that permits writing and reading `name` until `expires`, as long as the
@@ -280,11 +266,6 @@ impl BlobService {
         outcome
     }
 
-    /// Waits for a transfer slot. For the hub's own transfers, which have no client that could retry.
-    pub(super) async fn own_transfer(&self) -> Result<TransferSlot, BlobError> {
-        self.slots.wait().await
-    }
-
     /// Runs `work` on a thread for blocking work.
     pub(super) async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
@@ -297,11 +278,6 @@ impl BlobService {
 
 fn key_error(error: anyhow::Error) -> BlobError {
     BlobError::Io(io::Error::other(format!("{error:#}")))
-}
-
-/// The name of the container of uploads.
-pub(super) fn uploads() -> ContainerName {
-    ContainerName::new(CONTAINER).unwrap_or_else(|_| unreachable!("{CONTAINER} is a name"))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use super::exchange::SasContainer;
 use super::files::Files;
 use super::name::BlobName;
 use super::remote::RemoteStorage;
-use super::service::{ACCOUNT, BlobService, CONTAINER, UploadLimits};
+use super::service::{ACCOUNT, BlobService, CONTAINER};
 use super::settings::StorageSettings;
 use super::state::ReplicatedState;
 use crate::disk_space::space;
@@ -89,8 +89,9 @@ impl Storage {
             Some(bytes) => Some(bytes),
             None => self.disk_bytes.map(|size| size / 10),
         };
-        let retention_ms = retention_hours.map(|hours| hours.saturating_mul(3_600_000));
-        self.service.limit_uploads(UploadLimits { device_bytes, retention_ms });
+        self.service.quota.set_max(device_bytes);
+        *self.service.retention_ms.lock() =
+            retention_hours.map(|hours| hours.saturating_mul(3_600_000));
     }
 
     /// The blob endpoint of this node.

@@ -14,6 +14,7 @@ use object_store::{
 use super::url::ContainerUrl;
 use crate::error::BlobError;
 use crate::name::BlobName;
+use crate::remote::path;
 
 /// Bytes per request: a block of an upload, or a range of a download. With Azure's limit of 50,000 blocks, a blob can
 /// have almost 200 GiB.
@@ -49,11 +50,12 @@ impl AzureContainer {
         Ok(Self { objects: Arc::new(objects) })
     }
 
-    pub(super) async fn read(&self, name: &BlobName) -> Result<Reader, BlobError> {
+    /// Returns the length of a blob, and its reader.
+    pub(super) async fn read(&self, name: &BlobName) -> Result<(u64, Reader), BlobError> {
         let path = path(name)?;
         let found = self.objects.head(&path).await.map_err(to_blob_error)?;
         let objects = self.objects.clone();
-        Ok(Reader { objects, path, bytes: found.size, etag: found.e_tag, read: 0 })
+        Ok((found.size, Reader { objects, path, bytes: found.size, etag: found.e_tag, read: 0 }))
     }
 
     pub(super) fn write(&self, name: &BlobName) -> Result<Writer, BlobError> {
@@ -72,10 +74,6 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
         if self.read == self.bytes {
             return Ok(None);
@@ -145,10 +143,6 @@ pub(super) fn client(outbound: &Outbound) -> ObjectClient {
 
 pub(super) fn retries() -> RetryConfig {
     RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIME, ..RetryConfig::default() }
-}
-
-fn path(name: &BlobName) -> Result<Path, BlobError> {
-    Path::parse(name.as_str()).map_err(|error| BlobError::Remote(error.to_string()))
 }
 
 fn to_blob_error(error: object_store::Error) -> BlobError {

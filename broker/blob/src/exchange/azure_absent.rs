@@ -17,7 +17,7 @@ impl AzureContainer {
         ))
     }
 
-    pub(super) async fn read(&self, _: &BlobName) -> Result<Reader, BlobError> {
+    pub(super) async fn read(&self, _: &BlobName) -> Result<(u64, Reader), BlobError> {
         match *self {}
     }
 
@@ -29,10 +29,6 @@ impl AzureContainer {
 pub(super) enum Reader {}
 
 impl Reader {
-    pub(super) fn bytes(&self) -> u64 {
-        match *self {}
-    }
-
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
         match *self {}
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ironhub_domain::blob::Conditions;
 use ironhub_domain::time::UnixMs;
 
@@ -52,13 +51,17 @@ impl LocalContainer {
         Ok(grant)
     }
 
-    pub(super) async fn read(&self, name: &BlobName, now: UnixMs) -> Result<Reader, BlobError> {
+    /// Returns the length of a blob, and its download.
+    pub(super) async fn read(
+        &self,
+        name: &BlobName,
+        now: UnixMs,
+    ) -> Result<(u64, Download), BlobError> {
         self.grant(Permission::Read, now)?;
         let container = self.service.containers.get_current(&self.name).await?;
-        let slot = self.service.own_transfer().await?;
+        let slot = self.service.slots.wait().await?;
         let (blob, content) = container.read(name).await?;
-        let reading = Download::new(&container, &content, 0..blob.bytes, slot);
-        Ok(Reader { bytes: blob.bytes, reading: Box::new(reading) })
+        Ok((blob.bytes, Download::new(&container, &content, 0..blob.bytes, slot)))
     }
 
     pub(super) async fn write(&self, name: &BlobName, now: UnixMs) -> Result<Writer, BlobError> {
@@ -67,7 +70,7 @@ impl LocalContainer {
             Err(BlobError::ContainerNotFound) => self.create(now).await?,
             found => found?,
         };
-        let slot = self.service.own_transfer().await?;
+        let slot = self.service.slots.wait().await?;
         let sink = Sink::begin(&container, slot, None, ExpectedChecksums::default(), 0)?;
         Ok(Writer { name: name.clone(), sink: Box::new(sink), create_only: grant.create_only })
     }
@@ -83,21 +86,6 @@ impl LocalContainer {
             }
             Err(error) => Err(error),
         }
-    }
-}
-
-pub(super) struct Reader {
-    bytes: u64,
-    reading: Box<Download>,
-}
-
-impl Reader {
-    pub(super) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
-        self.reading.next().await
     }
 }
 

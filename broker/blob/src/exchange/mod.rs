@@ -23,6 +23,7 @@ use ironhub_net::outbound::Outbound;
 
 use super::error::BlobError;
 use super::name::BlobName;
+use super::reading::Download;
 use super::service::{BlobService, account_host};
 pub use lines::Lines;
 use url::ContainerUrl;
@@ -59,11 +60,16 @@ impl SasContainer {
 
     /// Starts reading a blob. Needs the permission `r`. [`BlobError::NotFound`] if the blob does not exist.
     pub async fn read(&self, name: &BlobName, now: UnixMs) -> Result<BlobReader, BlobError> {
-        let reader = match &self.0 {
-            Location::Local(container) => Reader::Local(container.read(name, now).await?),
-            Location::Azure(container) => Reader::Azure(container.read(name).await?),
-        };
-        Ok(BlobReader(reader))
+        Ok(match &self.0 {
+            Location::Local(container) => {
+                let (bytes, download) = container.read(name, now).await?;
+                BlobReader { bytes, reader: Reader::Local(Box::new(download)) }
+            }
+            Location::Azure(container) => {
+                let (bytes, reader) = container.read(name).await?;
+                BlobReader { bytes, reader: Reader::Azure(reader) }
+            }
+        })
     }
 
     /// Like [`SasContainer::read`], but line by line.
@@ -83,26 +89,26 @@ impl SasContainer {
 }
 
 /// Reads the content of a blob from its beginning.
-pub struct BlobReader(Reader);
+pub struct BlobReader {
+    reader: Reader,
+    bytes: u64,
+}
 
 enum Reader {
-    Local(local::Reader),
+    Local(Box<Download>),
     Azure(azure::Reader),
 }
 
 impl BlobReader {
     /// Length of the whole blob in bytes.
     pub fn bytes(&self) -> u64 {
-        match &self.0 {
-            Reader::Local(reader) => reader.bytes(),
-            Reader::Azure(reader) => reader.bytes(),
-        }
+        self.bytes
     }
 
     /// Returns the next piece, of a few MiB at most; `None` at the end. Fails if the blob was replaced in the meantime,
     /// so that pieces of two versions are never mixed.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BlobError> {
-        match &mut self.0 {
+        match &mut self.reader {
             Reader::Local(reader) => reader.next().await,
             Reader::Azure(reader) => reader.next().await,
         }
