@@ -2,14 +2,12 @@
 //! detect features. The answers are constant, because these settings cannot be changed.
 
 use hyper::StatusCode;
-use hyper::header::{HeaderName, HeaderValue};
 
-use super::containers::{self, xml_reply};
-use super::reply::empty;
-use super::{Call, Reply};
+use super::reply::{empty, xml_reply};
+use super::upload::set_header;
+use super::{Call, Reply, containers};
 use crate::containers::ContainerName;
 use crate::error::BlobError;
-use crate::service::BlobService;
 
 const SERVICE_PROPERTIES: &str = "<?xml version=\"1.0\" encoding=\"utf-8\"?><StorageServiceProperties>\
     <Logging><Version>1.0</Version><Read>false</Read><Write>false</Write><Delete>false</Delete>\
@@ -30,7 +28,7 @@ pub(super) fn information() -> Reply {
         ("x-ms-account-kind", "StorageV2"),
         ("x-ms-is-hns-enabled", "false"),
     ] {
-        reply.headers_mut().insert(HeaderName::from_static(name), HeaderValue::from_static(value));
+        set_header(reply.headers_mut(), name, value);
     }
     reply
 }
@@ -41,12 +39,8 @@ pub(super) fn service_properties() -> Reply {
 }
 
 /// `GET|HEAD {container}?restype=container&comp=acl`.
-pub(super) fn access_policies(
-    call: &Call,
-    name: &ContainerName,
-    service: &BlobService,
-) -> Result<Reply, BlobError> {
-    let (properties, _) = containers::properties(call, name, service)?.into_parts();
+pub(super) fn access_policies(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
+    let (properties, _) = containers::properties(call, name)?.into_parts();
     let mut reply = xml_reply(ACCESS_POLICIES.into());
     reply.headers_mut().extend(properties.headers);
     Ok(reply)

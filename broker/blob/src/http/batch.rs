@@ -37,13 +37,12 @@ struct Part {
 pub(super) async fn run<B: Body<Data = Bytes>>(
     call: &Call,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
     let content_type = headers::text(request, "content-type")?.unwrap_or_default();
     let boundary = parse_boundary(content_type).ok_or(BlobError::Batch)?;
     // Limits the number of bodies in memory.
-    let _slot = service.slots.take()?;
+    let _slot = call.service.slots.take()?;
     let body = receive::to_memory(body, BODY_BYTES_MAX, headers::checksums(request)?).await?;
     let parts = parse_parts(&body, boundary).ok_or(BlobError::Batch)?;
     let boundary = format!("batchresponse_{}", request_id());
@@ -52,7 +51,7 @@ pub(super) async fn run<B: Body<Data = Bytes>>(
         text.push_str(&format!("--{boundary}\r\nContent-Type: application/http\r\n"));
         text.extend(id.map(|id| format!("Content-ID: {id}\r\n")));
         let responder = Responder::new(&head);
-        let reply = match run_part(head, service, call.now()).await {
+        let reply = match run_part(head, &call.service, call.now()).await {
             Ok(reply) => responder.answer(reply),
             Err(error) => responder.refuse(&error, call.now()),
         };
@@ -75,7 +74,7 @@ async fn run_part(
         return Err(BlobError::Batch);
     }
     let (operation, target, call, _) = admit(head, query, Ok(operation), service, now).await?;
-    dispatch(operation, target, call, pin!(Empty::<Bytes>::new()), service).await
+    dispatch(operation, target, call, pin!(Empty::<Bytes>::new())).await
 }
 
 /// Writes a reply with the same line breaks as Azure, because the SDKs parse it by hand.

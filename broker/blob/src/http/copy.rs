@@ -1,8 +1,5 @@
 //! Copy Blob, Abort Copy Blob, Copy Blob From URL, Put Blob From URL and Put Block From URL, within the hub's own storage.
 
-use std::sync::Arc;
-
-use hyper::header::{HOST, HeaderName};
 use hyper::http::Uri;
 use hyper::{HeaderMap, StatusCode};
 
@@ -16,20 +13,19 @@ use crate::name::BlobName;
 use crate::query::Query;
 use crate::reading::Download;
 use crate::sas::Resource;
-use crate::service::BlobService;
 use crate::sink::Sink;
 
 /// The header that makes an upload a copy.
 pub(super) const SOURCE: &str = "x-ms-copy-source";
-const ID: HeaderName = HeaderName::from_static("x-ms-copy-id");
-const STATUS: HeaderName = HeaderName::from_static("x-ms-copy-status");
+const ID: &str = "x-ms-copy-id";
+const STATUS: &str = "x-ms-copy-status";
 
 /// `PUT {blob}` with [`SOURCE`]. The copy is complete when the request is answered, because it shares the source's
 /// files.
-pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
+pub(super) async fn copy(call: &BlobCall) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
     let source = source_url(request)?;
-    let (from, from_name) = source_blob(call, &source, service).await?;
+    let (from, from_name) = source_blob(call, &source).await?;
     let upload_type = headers::text(request, "x-ms-blob-type")?;
     if upload_type.is_some_and(|kind| !kind.eq_ignore_ascii_case("BlockBlob")) {
         return Err(BlobError::HeaderValue("x-ms-blob-type".into()));
@@ -51,8 +47,8 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
         let url = source.to_string();
         let url = url.split('?').next().unwrap_or_default();
         for (name, value) in [
-            (ID.as_str(), id.as_str()),
-            (STATUS.as_str(), "success"),
+            (ID, id.as_str()),
+            (STATUS, "success"),
             (SOURCE, url),
             ("x-ms-copy-completion-time", &http_date(now)),
         ] {
@@ -60,18 +56,18 @@ pub(super) async fn copy(call: &BlobCall, service: &Arc<BlobService>) -> Result<
         }
     }
     let source = from.read(&from_name).await?;
-    let sums = verify::check_whole_source(call, service, &source).await?;
-    service.check_room(0)?;
-    let slot = call.take_slot(service, source.0.is_small())?;
+    let sums = verify::check_whole_source(call, &source).await?;
+    call.service.check_room(0)?;
+    let slot = call.take_slot(source.0.is_small())?;
     // The copy counts like an upload, because the source may be deleted.
-    let mut charge = charge(call, service, &slot, source.0.bytes).await?;
+    let mut charge = charge(call, &slot, source.0.bytes).await?;
     if let Some(charge) = &mut charge {
         charge.add(source.0.bytes, &slot).await?;
         charge.keep();
     }
     let blocks = source.0.segments as usize;
     let copy = call.container.copy(&call.name, source, new, call.container.stamp(now));
-    let blob = service.pace(blocks, copy).await?;
+    let blob = call.service.pace(blocks, copy).await?;
     if upload_type.is_some() {
         let mut reply = change_reply(StatusCode::CREATED, &blob.etag, blob.modified);
         sums.iter().for_each(|sums| set_checksums(reply.headers_mut(), sums));
@@ -90,13 +86,9 @@ pub(super) async fn abort(call: &BlobCall) -> Result<Reply, BlobError> {
 }
 
 /// Reads the content of a new block, of at most `max` bytes, from the blob or range of a blob that [`SOURCE`] names.
-pub(super) async fn to_sink(
-    call: &BlobCall,
-    service: &Arc<BlobService>,
-    max: u64,
-) -> Result<Sink, BlobError> {
+pub(super) async fn to_sink(call: &BlobCall, max: u64) -> Result<Sink, BlobError> {
     let request = &call.head.headers;
-    let (from, name) = source_blob(call, &source_url(request)?, service).await?;
+    let (from, name) = source_blob(call, &source_url(request)?).await?;
     let (blob, content) = from.read(&name).await?;
     verify::check_source(call, &blob)?;
     let range = range::from_source_headers(request, blob.bytes)?.unwrap_or(0..blob.bytes);
@@ -104,11 +96,10 @@ pub(super) async fn to_sink(
     if length > max {
         return Err(BlobError::TooLarge { max });
     }
-    let mut reading = Download::new(&from, &content, range, call.download_slot(service, &blob)?);
+    let mut reading = Download::new(&from, &content, range, call.download_slot(&blob)?);
     drop(content);
     let expected = headers::source_checksums(request)?;
-    let mut sink =
-        begin_sink(call, service, call.take_slot(service, false)?, expected, length).await?;
+    let mut sink = begin_sink(call, call.take_slot(false)?, expected, length).await?;
     while let Some(content) = reading.next().await? {
         sink.write(&content).await?;
     }
@@ -126,15 +117,9 @@ fn invalid_source() -> BlobError {
 
 /// Finds the source of a copy, if the request may read it. It must be in this storage: the hub downloads nothing for
 /// clients.
-async fn source_blob(
-    call: &BlobCall,
-    source: &Uri,
-    service: &BlobService,
-) -> Result<(Container, BlobName), BlobError> {
+async fn source_blob(call: &BlobCall, source: &Uri) -> Result<(Container, BlobName), BlobError> {
     let head = &call.head;
-    let host = head.uri.authority().map(|authority| authority.as_str());
-    let host = host.or(head.headers.get(HOST).and_then(|host| host.to_str().ok()));
-    let (Some(authority), Some(host)) = (source.authority(), host) else {
+    let (Some(authority), Some(host)) = (source.authority(), headers::host(head)) else {
         return Err(invalid_source());
     };
     if !strip_default_port(authority.as_str()).eq_ignore_ascii_case(strip_default_port(host)) {
@@ -146,22 +131,20 @@ async fn source_blob(
     };
     let resource = Resource::Blob(&container, name.as_str());
     let now = call.now();
+    let keys = &call.service.key;
     let needed = Operation::GetBlob.permission();
     // Either the URL of the source has its own signature, or the signature of the request must permit reading the
     // source.
     match source.query().map(Query::parse).filter(|query| query.has("sig")) {
         Some(query) => {
-            let (_, key) =
-                service.key.check(now, |key| key.check_query(&query, resource, needed, now))?;
-            service.bearer(&key, &name, &query).await?;
+            let (_, key) = keys.check(now, |key| key.check_query(&query, resource, needed, now))?;
+            call.service.bearer(&key, &name, &query).await?;
         }
         None => {
-            service
-                .key
-                .check(now, |key| key.check_request(head, &call.query, resource, needed, now))?;
+            keys.check(now, |key| key.check_request(head, &call.query, resource, needed, now))?;
         }
     }
-    Ok((service.containers.get_current(&container).await?, name))
+    Ok((call.service.containers.get_current(&container).await?, name))
 }
 
 fn strip_default_port(host: &str) -> &str {

@@ -2,21 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper::header::{
-    ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
-    HeaderName, LAST_MODIFIED,
+    ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, ETAG, LAST_MODIFIED,
 };
 use hyper::{HeaderMap, Response, StatusCode};
 use ironhub_domain::blob::Blob;
 use ironhub_domain::blob::lease::check_read;
 use ironhub_net::Login;
 
-use super::reply::{XML, empty, with_body};
+use super::reply::{empty, xml_reply};
 use super::upload::set_header;
 use super::{BlobCall, Reply, headers, lease, range, tier, verify};
 use crate::blocks::write_lists;
@@ -24,11 +22,10 @@ use crate::conditions::{self, http_date};
 use crate::error::BlobError;
 use crate::files::CHUNK_BYTES;
 use crate::reading::Download;
-use crate::service::BlobService;
 use crate::structured::{ADDED_BYTES, Encoder, FORMAT};
 
 /// `GET {blob}`: the content or a range of it.
-pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<Reply, BlobError> {
+pub(super) async fn get(call: &BlobCall) -> Result<Reply, BlobError> {
     let stored = call.container.read(&call.name).await?;
     let (blob, content) = &stored;
     check_conditions(call, blob)?;
@@ -40,7 +37,7 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
         *reply.status_mut() = StatusCode::PARTIAL_CONTENT;
         let content_range = format!("bytes {}-{}/{}", range.start, range.end - 1, blob.bytes);
         set_header(reply.headers_mut(), CONTENT_RANGE, &content_range);
-        verify::add_range_checksums(call, service, &stored, range, reply.headers_mut()).await?;
+        verify::add_range_checksums(call, &stored, range, reply.headers_mut()).await?;
     }
     let range = range.unwrap_or(0..blob.bytes);
     let length = range.end - range.start;
@@ -48,12 +45,10 @@ pub(super) async fn get(call: &BlobCall, service: &Arc<BlobService>) -> Result<R
     if is_structured {
         sent += ADDED_BYTES;
         set_header(reply.headers_mut(), headers::STRUCTURED, FORMAT);
-        let name = HeaderName::from_static("x-ms-structured-content-length");
-        set_header(reply.headers_mut(), name, &length.to_string());
+        set_header(reply.headers_mut(), "x-ms-structured-content-length", &length.to_string());
     }
     set_header(reply.headers_mut(), CONTENT_LENGTH, &sent.to_string());
-    let reading =
-        Download::new(&call.container, content, range, call.download_slot(service, blob)?);
+    let reading = Download::new(&call.container, content, range, call.download_slot(blob)?);
     drop(stored);
     let encoder = is_structured.then(Encoder::default);
     let mut frames = Box::pin(
@@ -92,10 +87,7 @@ pub(super) async fn properties(call: &BlobCall) -> Result<Reply, BlobError> {
 }
 
 /// `GET {blob}?comp=blocklist&blocklisttype=committed|uncommitted|all`.
-pub(super) async fn block_list(
-    call: &BlobCall,
-    service: &Arc<BlobService>,
-) -> Result<Reply, BlobError> {
+pub(super) async fn block_list(call: &BlobCall) -> Result<Reply, BlobError> {
     let kind = call.query.only("blocklisttype").unwrap_or("committed").to_ascii_lowercase();
     let (with_committed, with_uncommitted) = match kind.as_str() {
         "committed" => (true, false),
@@ -103,17 +95,15 @@ pub(super) async fn block_list(
         "all" => (true, true),
         _ => return Err(BlobError::QueryValue("blocklisttype")),
     };
-    let _slot = call.take_slot(service, false)?;
+    let _slot = call.take_slot(false)?;
     let (committed, uncommitted) = call.container.blocks(&call.name).await?;
     let bytes: u64 = committed.iter().map(|(_, bytes)| bytes).sum();
     let xml = write_lists(
         with_committed.then_some(committed.as_slice()),
         with_uncommitted.then_some(uncommitted.as_slice()),
     );
-    let mut reply = with_body(StatusCode::OK, xml);
-    reply.headers_mut().insert(CONTENT_TYPE, XML);
-    let name = HeaderName::from_static("x-ms-blob-content-length");
-    set_header(reply.headers_mut(), name, &bytes.to_string());
+    let mut reply = xml_reply(xml);
+    set_header(reply.headers_mut(), "x-ms-blob-content-length", &bytes.to_string());
     Ok(reply)
 }
 
@@ -146,7 +136,7 @@ fn properties_reply(call: &BlobCall, blob: &Blob, is_partial: bool) -> Reply {
     set_header(headers, ACCEPT_RANGES, "bytes");
     if let Some(md5) = &blob.md5 {
         let name = if is_partial { "x-ms-blob-content-md5" } else { "content-md5" };
-        set_header(headers, HeaderName::from_static(name), md5);
+        set_header(headers, name, md5);
     }
     for (name, value) in [
         ("x-ms-blob-type", "BlockBlob"),
@@ -156,17 +146,17 @@ fn properties_reply(call: &BlobCall, blob: &Blob, is_partial: bool) -> Reply {
         // The blob has the same origin as the hub's API, so a document that a browser shows must not run scripts.
         ("content-security-policy", "sandbox"),
     ] {
-        set_header(headers, HeaderName::from_static(name), value);
+        set_header(headers, name, value);
     }
     if blob.headers.contains_key("x-ms-copy-status") {
         let progress = format!("{0}/{0}", blob.bytes);
-        set_header(headers, HeaderName::from_static("x-ms-copy-progress"), &progress);
+        set_header(headers, "x-ms-copy-progress", &progress);
     }
     lease::add_headers(headers, blob.lease.as_ref(), call.stamp().lease_clock);
     if is_document(&stored) {
         set_header(headers, CONTENT_DISPOSITION, "attachment");
     }
     let created = http_date(blob.created);
-    set_header(headers, HeaderName::from_static("x-ms-creation-time"), &created);
+    set_header(headers, "x-ms-creation-time", &created);
     reply
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::request::Parts;
 use hyper::HeaderMap;
-use hyper::header::HeaderName;
+use hyper::header::{HOST, HeaderName};
 use ironhub_domain::blob::record::METADATA;
 use ironhub_net::header_case::{AnswerNames, RequestHead};
 
@@ -44,6 +44,12 @@ pub(super) fn is_structured(headers: &HeaderMap) -> Result<bool, BlobError> {
 pub(super) fn text<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h str>, BlobError> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     value.to_str().map(Some).map_err(|_| BlobError::HeaderValue(name.to_owned()))
+}
+
+/// The host that the client used, with its port.
+pub(super) fn host(head: &Parts) -> Option<&str> {
+    let named = head.headers.get(HOST).and_then(|host| host.to_str().ok());
+    head.uri.authority().map(http::uri::Authority::as_str).or(named)
 }
 
 /// The properties that a request sets. `with_standard_headers` also accepts the standard HTTP headers: Put Blob

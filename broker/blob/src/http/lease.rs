@@ -10,7 +10,6 @@ use super::{BlobCall, Call, Reply, headers};
 use crate::conditions;
 use crate::containers::ContainerName;
 use crate::error::BlobError;
-use crate::service::BlobService;
 
 const ID: HeaderName = HeaderName::from_static("x-ms-lease-id");
 const TIME: HeaderName = HeaderName::from_static("x-ms-lease-time");
@@ -31,16 +30,12 @@ pub(super) async fn lease_blob(call: &BlobCall) -> Result<Reply, BlobError> {
 }
 
 /// `PUT {container}?restype=container&comp=lease`.
-pub(super) async fn lease_container(
-    call: &Call,
-    name: &ContainerName,
-    service: &BlobService,
-) -> Result<Reply, BlobError> {
+pub(super) async fn lease_container(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
     let (action, status) = parse_action(&call.head.headers)?;
     let conditions = conditions::from_headers(&call.head.headers);
     let (properties, lease) =
-        service.containers.lease(name, action, conditions, call.now()).await?;
-    let clock = service.containers.uploads().stamp(call.now()).lease_clock;
+        call.service.containers.lease(name, action, conditions, call.now()).await?;
+    let clock = call.stamp().lease_clock;
     Ok(lease_reply(
         change_reply(status, &properties.etag, properties.modified),
         lease.as_ref(),

@@ -5,16 +5,15 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::request::Parts;
-use hyper::header::HOST;
 use ironhub_domain::blob::lease::Lease;
 use ironhub_domain::blob::record::METADATA;
 use ironhub_domain::blob::{Blob, Container};
 use ironhub_domain::time::UnixMs;
 
-use super::{lease, tier};
+use super::{headers, lease, tier};
 use crate::conditions::http_date;
 use crate::containers::ContainerName;
-use crate::containers::listing::{Entry, Page};
+use crate::containers::listing::{Entry, PAGE_ENTRIES_MAX, Page, PageRequest};
 use crate::error::BlobError;
 use crate::name::NAME_CHARS_MAX;
 use crate::query::Query;
@@ -39,28 +38,24 @@ const INCLUDED: &[&str] = &[
 
 /// The parameters of a list.
 pub(super) struct ListOptions {
-    pub prefix: String,
-    pub delimiter: Option<String>,
-    pub max: usize,
-    pub uncommitted: bool,
+    pub page: PageRequest,
     marker: Option<String>,
-    start_from: String,
     metadata: bool,
     copies: bool,
 }
 
 impl ListOptions {
-    /// Parses the parameters. Requests for more than `max` entries get pages with `max` entries.
-    pub(super) fn parse(query: &Query, max: usize) -> Result<Self, BlobError> {
+    /// Parses the parameters. Requests for more than [`PAGE_ENTRIES_MAX`] entries get pages of that size.
+    pub(super) fn parse(query: &Query) -> Result<Self, BlobError> {
         let prefix = parameter(query, "prefix")?.unwrap_or_default();
         if prefix.chars().nth(NAME_CHARS_MAX).is_some() {
             return Err(BlobError::QueryValue("prefix"));
         }
-        let page_size = match parameter(query, "maxresults")? {
-            None => max,
+        let max = match parameter(query, "maxresults")? {
+            None => PAGE_ENTRIES_MAX,
             Some(number) => match number.parse() {
                 Ok(0) | Err(_) => return Err(BlobError::QueryValue("maxresults")),
-                Ok(number) => max.min(number),
+                Ok(number) => PAGE_ENTRIES_MAX.min(number),
             },
         };
         let include = parameter(query, "include")?.unwrap_or_default().to_ascii_lowercase();
@@ -68,24 +63,21 @@ impl ListOptions {
         if included.iter().any(|one| !INCLUDED.contains(one)) {
             return Err(BlobError::QueryValue("include"));
         }
+        let delimiter = parameter(query, "delimiter")?;
+        let marker = parameter(query, "marker")?;
+        let mut from = parameter(query, "startfrom")?.unwrap_or_default();
+        if let Some(marker) = &marker {
+            let name =
+                URL_SAFE_NO_PAD.decode(marker).ok().and_then(|name| String::from_utf8(name).ok());
+            from = name.ok_or(BlobError::QueryValue("marker"))?;
+        }
+        let with_uncommitted = included.contains(&"uncommittedblobs");
         Ok(Self {
-            prefix,
-            delimiter: parameter(query, "delimiter")?,
-            max: page_size,
-            marker: parameter(query, "marker")?,
-            start_from: parameter(query, "startfrom")?.unwrap_or_default(),
+            page: PageRequest { prefix, delimiter, from, max, with_uncommitted },
+            marker,
             metadata: included.contains(&"metadata"),
-            uncommitted: included.contains(&"uncommittedblobs"),
             copies: included.contains(&"copy"),
         })
-    }
-
-    /// The name at which the page begins.
-    pub(super) fn start_name(&self) -> Result<String, BlobError> {
-        let Some(marker) = &self.marker else { return Ok(self.start_from.clone()) };
-        let name =
-            URL_SAFE_NO_PAD.decode(marker).ok().and_then(|name| String::from_utf8(name).ok());
-        name.ok_or(BlobError::QueryValue("marker"))
     }
 }
 
@@ -96,9 +88,7 @@ fn parameter(query: &Query, key: &'static str) -> Result<Option<String>, BlobErr
 
 /// The URL of the account, with the host that the client used.
 pub(super) fn account_url(head: &Parts) -> String {
-    let named = head.headers.get(HOST).and_then(|host| host.to_str().ok());
-    let host = head.uri.authority().map(http::uri::Authority::as_str).or(named);
-    format!("https://{}/{ACCOUNT}/", host.unwrap_or_default())
+    format!("https://{}/{ACCOUNT}/", headers::host(head).unwrap_or_default())
 }
 
 /// A page of blobs. `now` is a time of the lease clock.
@@ -165,14 +155,14 @@ impl Xml {
             xml.text(&format!(" ContainerName=\"{container}\""));
         }
         xml.text(">");
-        if !options.prefix.is_empty() {
-            xml.element("Prefix", &options.prefix);
+        if !options.page.prefix.is_empty() {
+            xml.element("Prefix", &options.page.prefix);
         }
         if let Some(marker) = &options.marker {
             xml.element("Marker", marker);
         }
-        xml.element("MaxResults", &options.max.to_string());
-        if let Some(delimiter) = &options.delimiter {
+        xml.element("MaxResults", &options.page.max.to_string());
+        if let Some(delimiter) = &options.page.delimiter {
             xml.element("Delimiter", delimiter);
         }
         xml

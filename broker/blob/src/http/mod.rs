@@ -70,6 +70,7 @@ pub const SHORT_LIST_BYTES: u64 = 64 * 1024;
 
 /// An authorized request.
 struct Call {
+    service: Arc<BlobService>,
     head: Parts,
     query: Query,
     grant: Grant,
@@ -88,19 +89,19 @@ struct BlobCall {
 
 impl BlobCall {
     /// Takes a slot for the download of this blob, or returns `Busy`.
-    fn download_slot(&self, service: &BlobService, blob: &Blob) -> Result<TransferSlot, BlobError> {
+    fn download_slot(&self, blob: &Blob) -> Result<TransferSlot, BlobError> {
         match &self.device {
-            Some(_) => self.take_slot(service, blob.is_small()),
-            None => service.slots.take_download(blob.is_small()),
+            Some(_) => self.take_slot(blob.is_small()),
+            None => self.service.slots.take_download(blob.is_small()),
         }
     }
 
     /// Takes a slot for any other transfer, or returns `Busy`.
-    fn take_slot(&self, service: &BlobService, is_small: bool) -> Result<TransferSlot, BlobError> {
+    fn take_slot(&self, is_small: bool) -> Result<TransferSlot, BlobError> {
         let connection = self.head.extensions.get::<Abort>().cloned();
         match &self.device {
-            Some(device) => service.slots.take_for(device, is_small, connection),
-            None => service.slots.take(),
+            Some(device) => self.service.slots.take_for(device, is_small, connection),
+            None => self.service.slots.take(),
         }
     }
 }
@@ -110,13 +111,6 @@ impl std::ops::Deref for BlobCall {
 
     fn deref(&self) -> &Call {
         &self.call
-    }
-}
-
-impl BlobCall {
-    /// The time of a change by this request.
-    fn stamp(&self) -> Stamp {
-        self.container.stamp(self.now())
     }
 }
 
@@ -130,6 +124,11 @@ impl Call {
         headers.extend(headers::metadata(&self.head)?);
         headers.extend(tier::from_headers(&self.head.headers)?);
         Ok(headers)
+    }
+
+    /// The time of a change by this request.
+    fn stamp(&self) -> Stamp {
+        self.service.containers.uploads().stamp(self.now())
     }
 
     /// The current time: the time of the request's arrival, plus the time since then. A long body takes hours.
@@ -161,7 +160,7 @@ where
             authorization.bearer = bearer;
             tokio::select! {
                 biased;
-                outcome = run(operation, target, call, body.as_mut(), service) => outcome,
+                outcome = run(operation, target, call, body.as_mut()) => outcome,
                 () = authorization.wait_for_end() => {
                     revoked = true;
                     Err(SasError::Signature.into())
@@ -189,7 +188,7 @@ async fn admit(
     head: Parts,
     query: Query,
     operation: Result<Operation, BlobError>,
-    service: &BlobService,
+    service: &Arc<BlobService>,
     now: UnixMs,
 ) -> Result<(Operation, Target, Call, Option<Bearer>), BlobError> {
     let operation = operation?;
@@ -212,7 +211,8 @@ async fn admit(
         let group = GroupTag::of("$uploads").filter(|_| matches!(identity, Identity::Device(_)));
         login.complete_in(identity, group).map_err(|_| BlobError::Busy)?;
     }
-    Ok((operation, target, Call { head, query, grant, now, started: Instant::now() }, bearer))
+    let call = Call { service: service.clone(), head, query, grant, now, started: Instant::now() };
+    Ok((operation, target, call, bearer))
 }
 
 /// Runs the operations that do not depend on their target, and dispatches all others.
@@ -221,13 +221,12 @@ async fn run<B: Body<Data = Bytes>>(
     target: Target,
     call: Call,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     match operation {
-        Operation::Batch => batch::run(&call, body, service).await,
+        Operation::Batch => batch::run(&call, body).await,
         Operation::GetAccount => Ok(account::information()),
         Operation::GetService => Ok(account::service_properties()),
-        _ => dispatch(operation, target, call, body, service).await,
+        _ => dispatch(operation, target, call, body).await,
     }
 }
 
@@ -236,41 +235,37 @@ async fn dispatch<B>(
     target: Target,
     call: Call,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError>
 where
     B: Body<Data = Bytes>,
 {
+    let containers = &call.service.containers;
     // Also before a change, which may depend on a container or on blocks that another node has written.
     match &target {
-        Target::Account => service.containers.catch_up_all().await?,
-        Target::Container(name) | Target::Blob(name, _) => {
-            service.containers.catch_up(name).await?
-        }
+        Target::Account => containers.catch_up_all().await?,
+        Target::Container(name) | Target::Blob(name, _) => containers.catch_up(name).await?,
     }
     match target {
         Target::Account => match operation {
-            Operation::ListContainers => containers::list(&call, service),
+            Operation::ListContainers => containers::list(&call),
             _ => Err(BlobError::Unsupported),
         },
         Target::Container(name) => match operation {
-            Operation::CreateContainer => containers::create(&call, &name, service).await,
-            Operation::GetContainer => containers::properties(&call, &name, service),
-            Operation::GetAccessPolicies => account::access_policies(&call, &name, service),
-            Operation::SetContainerMetadata => {
-                containers::set_metadata(&call, &name, service).await
-            }
-            Operation::LeaseContainer => lease::lease_container(&call, &name, service).await,
-            Operation::DeleteContainer => containers::delete(&call, &name, service).await,
-            Operation::ListBlobs => containers::list_blobs(&call, &name, service).await,
+            Operation::CreateContainer => containers::create(&call, &name).await,
+            Operation::GetContainer => containers::properties(&call, &name),
+            Operation::GetAccessPolicies => account::access_policies(&call, &name),
+            Operation::SetContainerMetadata => containers::set_metadata(&call, &name).await,
+            Operation::LeaseContainer => lease::lease_container(&call, &name).await,
+            Operation::DeleteContainer => containers::delete(&call, &name).await,
+            Operation::ListBlobs => containers::list_blobs(&call, &name).await,
             _ => Err(BlobError::Unsupported),
         },
         Target::Blob(container, name) => {
-            let found = service.containers.get(&container)?;
-            let is_upload = call.grant.one_blob && container == *service.containers.uploads_name();
+            let found = containers.get(&container)?;
+            let is_upload = call.grant.one_blob && container == *containers.uploads_name();
             let device = is_upload.then(|| name.device().into());
             let call = BlobCall { call, container: found, name, device };
-            dispatch_blob(operation, &call, body, service).await
+            dispatch_blob(operation, &call, body).await
         }
     }
 }
@@ -279,24 +274,23 @@ async fn dispatch_blob<B>(
     operation: Operation,
     call: &BlobCall,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError>
 where
     B: Body<Data = Bytes>,
 {
     match operation {
         Operation::PutBlob if call.head.headers.contains_key(copy::SOURCE) => {
-            copy::copy(call, service).await
+            copy::copy(call).await
         }
-        Operation::PutBlob => upload::put_blob(call, body, service).await,
-        Operation::PutBlock => upload::put_block(call, body, service).await,
-        Operation::PutBlockList => upload::put_block_list(call, body, service).await,
+        Operation::PutBlob => upload::put_blob(call, body).await,
+        Operation::PutBlock => upload::put_block(call, body).await,
+        Operation::PutBlockList => upload::put_block_list(call, body).await,
         Operation::SetMetadata => properties::set_metadata(call).await,
         Operation::SetProperties => properties::set_properties(call).await,
         Operation::LeaseBlob => lease::lease_blob(call).await,
-        Operation::GetBlob => download::get(call, service).await,
+        Operation::GetBlob => download::get(call).await,
         Operation::GetProperties => download::properties(call).await,
-        Operation::GetBlockList => download::block_list(call, service).await,
+        Operation::GetBlockList => download::block_list(call).await,
         Operation::DeleteBlob => upload::delete(call).await,
         Operation::SetTier => tier::set(call).await,
         Operation::AbortCopy => copy::abort(call).await,

@@ -79,83 +79,44 @@ impl Operation {
 
     /// The permission that the token must grant.
     pub(super) fn permission(self) -> Permission {
-        match self {
-            Self::PutBlob
-            | Self::PutBlock
-            | Self::PutBlockList
-            | Self::SetMetadata
-            | Self::SetProperties
-            | Self::SetTier
-            | Self::AbortCopy
-            | Self::LeaseBlob => Permission::Write,
-            Self::GetBlob | Self::GetProperties | Self::GetBlockList => Permission::Read,
-            Self::DeleteBlob => Permission::Delete,
-            Self::CreateContainer => Permission::CreateContainer,
-            Self::GetContainer | Self::GetAccessPolicies | Self::GetAccount | Self::GetService => {
-                Permission::ReadContainer
-            }
-            Self::Batch => Permission::Batch,
-            Self::SetContainerMetadata | Self::LeaseContainer => Permission::WriteContainer,
-            Self::DeleteContainer => Permission::DeleteContainer,
-            Self::ListBlobs | Self::ListContainers => Permission::List,
-        }
+        self.describe().1
     }
 
-    /// Returns whether the path must name a blob.
+    /// Returns whether the path must name a blob. Only operations for blobs need these permissions.
     pub(super) fn is_for_blob(self) -> bool {
-        match self {
-            Self::PutBlob
-            | Self::PutBlock
-            | Self::PutBlockList
-            | Self::SetMetadata
-            | Self::SetProperties
-            | Self::LeaseBlob
-            | Self::GetBlob
-            | Self::GetProperties
-            | Self::GetBlockList
-            | Self::SetTier
-            | Self::AbortCopy
-            | Self::DeleteBlob => true,
-            Self::CreateContainer
-            | Self::GetContainer
-            | Self::SetContainerMetadata
-            | Self::LeaseContainer
-            | Self::DeleteContainer
-            | Self::ListBlobs
-            | Self::ListContainers
-            | Self::GetAccessPolicies
-            | Self::GetAccount
-            | Self::GetService
-            | Self::Batch => false,
-        }
+        matches!(self.permission(), Permission::Read | Permission::Write | Permission::Delete)
     }
 
     /// The name of the operation in metrics.
     pub(super) fn label(self) -> &'static str {
+        self.describe().0
+    }
+
+    fn describe(self) -> (&'static str, Permission) {
         match self {
-            Self::PutBlob => "put_blob",
-            Self::PutBlock => "put_block",
-            Self::PutBlockList => "put_block_list",
-            Self::SetMetadata => "set_blob_metadata",
-            Self::SetProperties => "set_blob_properties",
-            Self::LeaseBlob => "lease_blob",
-            Self::GetBlob => "get_blob",
-            Self::GetProperties => "get_blob_properties",
-            Self::GetBlockList => "get_block_list",
-            Self::DeleteBlob => "delete_blob",
-            Self::CreateContainer => "create_container",
-            Self::GetContainer => "get_container_properties",
-            Self::SetContainerMetadata => "set_container_metadata",
-            Self::LeaseContainer => "lease_container",
-            Self::DeleteContainer => "delete_container",
-            Self::ListBlobs => "list_blobs",
-            Self::ListContainers => "list_containers",
-            Self::SetTier => "set_blob_tier",
-            Self::AbortCopy => "abort_copy_blob",
-            Self::GetAccessPolicies => "get_container_acl",
-            Self::GetAccount => "get_account_information",
-            Self::GetService => "get_service_properties",
-            Self::Batch => "blob_batch",
+            Self::PutBlob => ("put_blob", Permission::Write),
+            Self::PutBlock => ("put_block", Permission::Write),
+            Self::PutBlockList => ("put_block_list", Permission::Write),
+            Self::SetMetadata => ("set_blob_metadata", Permission::Write),
+            Self::SetProperties => ("set_blob_properties", Permission::Write),
+            Self::LeaseBlob => ("lease_blob", Permission::Write),
+            Self::GetBlob => ("get_blob", Permission::Read),
+            Self::GetProperties => ("get_blob_properties", Permission::Read),
+            Self::GetBlockList => ("get_block_list", Permission::Read),
+            Self::DeleteBlob => ("delete_blob", Permission::Delete),
+            Self::CreateContainer => ("create_container", Permission::CreateContainer),
+            Self::GetContainer => ("get_container_properties", Permission::ReadContainer),
+            Self::SetContainerMetadata => ("set_container_metadata", Permission::WriteContainer),
+            Self::LeaseContainer => ("lease_container", Permission::WriteContainer),
+            Self::DeleteContainer => ("delete_container", Permission::DeleteContainer),
+            Self::ListBlobs => ("list_blobs", Permission::List),
+            Self::ListContainers => ("list_containers", Permission::List),
+            Self::SetTier => ("set_blob_tier", Permission::Write),
+            Self::AbortCopy => ("abort_copy_blob", Permission::Write),
+            Self::GetAccessPolicies => ("get_container_acl", Permission::ReadContainer),
+            Self::GetAccount => ("get_account_information", Permission::ReadContainer),
+            Self::GetService => ("get_service_properties", Permission::ReadContainer),
+            Self::Batch => ("blob_batch", Permission::Batch),
         }
     }
 }

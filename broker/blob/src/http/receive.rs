@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::Write;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +15,6 @@ use super::{BlobCall, headers, upload};
 use crate::blocking;
 use crate::checksum::{Checksums, ExpectedChecksums};
 use crate::error::BlobError;
-use crate::service::BlobService;
 use crate::sink::Sink;
 use crate::structured::Decoder;
 use crate::transfer_slots::TransferSlot;
@@ -43,7 +41,6 @@ pub(super) async fn to_sink<B>(
     body: Pin<&mut B>,
     max: u64,
     expected: ExpectedChecksums,
-    service: &Arc<BlobService>,
     call: &BlobCall,
 ) -> Result<Sink, BlobError>
 where
@@ -52,8 +49,8 @@ where
     let announced = body.size_hint().lower();
     let is_small = body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL_BYTES);
     let mut body = LongBody::new(body, max)?;
-    let slot = call.take_slot(service, is_small)?;
-    let mut sink = upload::begin_sink(call, service, slot, expected, announced).await?;
+    let slot = call.take_slot(is_small)?;
+    let mut sink = upload::begin_sink(call, slot, expected, announced).await?;
     let mut decoder = headers::is_structured(&call.head.headers)?.then(Decoder::default);
     while let Some(data) = body.next().await? {
         match &mut decoder {
@@ -120,7 +117,7 @@ impl<'a, B: Body<Data = Bytes>> LongBody<'a, B> {
         let frame =
             timeout_at(deadline, self.body.frame()).await.map_err(|_| BlobError::TooSlow)?;
         let Some(frame) = frame else { return Ok(None) };
-        let data = frame_data(frame)?.unwrap_or_default();
+        let data = frame_data(frame)?;
         self.received += data.len() as u64;
         if self.received > self.max {
             return Err(BlobError::TooLarge { max: self.max });
@@ -152,7 +149,7 @@ where
     let mut whole = Vec::new();
     let all = async {
         while let Some(frame) = body.frame().await {
-            let Some(data) = frame_data(frame)? else { continue };
+            let data = frame_data(frame)?;
             if whole.len() + data.len() > max {
                 return Err(BlobError::TooLarge { max: max as u64 });
             }
@@ -189,8 +186,8 @@ where
     let _ = timeout(DISCARD_TIME_MAX, all).await;
 }
 
-/// The bytes of a frame; `None` for trailers, which the protocol does not use.
-fn frame_data<E>(frame: Result<Frame<Bytes>, E>) -> Result<Option<Bytes>, BlobError> {
+/// The bytes of a frame; empty for trailers, which the protocol does not use.
+fn frame_data<E>(frame: Result<Frame<Bytes>, E>) -> Result<Bytes, BlobError> {
     let frame = frame.map_err(|_| BlobError::Incomplete)?;
-    Ok(frame.into_data().ok())
+    Ok(frame.into_data().unwrap_or_default())
 }

@@ -14,6 +14,7 @@ use ironhub_domain::time::UnixMs;
 use tracing::{debug, error};
 
 use super::Reply;
+use super::upload::set_header;
 use crate::blocks::ListError;
 use crate::checksum::Mismatch;
 use crate::error::BlobError;
@@ -24,8 +25,6 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-ms-request-id");
 const CLIENT_REQUEST_ID: HeaderName = HeaderName::from_static("x-ms-client-request-id");
 const MS_VERSION: HeaderName = HeaderName::from_static("x-ms-version");
 const ERROR_CODE: HeaderName = HeaderName::from_static("x-ms-error-code");
-/// Content type of every XML answer.
-pub(super) const XML: HeaderValue = HeaderValue::from_static("application/xml");
 /// Longest client request id that is returned, in bytes (Azure's limit).
 const CLIENT_REQUEST_ID_BYTES_MAX: usize = 1024;
 
@@ -34,6 +33,13 @@ pub(super) fn with_body(status: StatusCode, body: impl Into<Bytes>) -> Reply {
     let body = Full::new(body.into()).map_err(|never| match never {}).boxed_unsync();
     let mut reply = Response::new(body);
     *reply.status_mut() = status;
+    reply
+}
+
+/// A successful response with a body in XML.
+pub(super) fn xml_reply(xml: String) -> Reply {
+    let mut reply = with_body(StatusCode::OK, xml);
+    set_header(reply.headers_mut(), CONTENT_TYPE, "application/xml");
     reply
 }
 
@@ -183,16 +189,13 @@ impl Responder {
                  RequestId:{id}\nTime:{}</Message></Error>",
                 now.iso8601()
             );
-            let mut reply = with_body(status, xml);
-            reply.headers_mut().insert(CONTENT_TYPE, XML);
-            reply
+            xml_reply(xml)
         };
+        *reply.status_mut() = status;
         let headers = reply.headers_mut();
         headers.insert(ERROR_CODE, HeaderValue::from_static(code));
-        if let BlobError::Range { size } = error
-            && let Ok(value) = HeaderValue::from_str(&format!("bytes */{size}"))
-        {
-            headers.insert(CONTENT_RANGE, value);
+        if let BlobError::Range { size } = error {
+            set_header(headers, CONTENT_RANGE, &format!("bytes */{size}"));
         }
         if status == StatusCode::SERVICE_UNAVAILABLE {
             headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
@@ -202,9 +205,7 @@ impl Responder {
 
     fn add_ids(self, mut reply: Reply, id: &str) -> Reply {
         let headers = reply.headers_mut();
-        if let Ok(id) = HeaderValue::from_str(id) {
-            headers.insert(REQUEST_ID, id);
-        }
+        set_header(headers, REQUEST_ID, id);
         headers.insert(MS_VERSION, self.version);
         if let Some(id) = self.client_request_id {
             headers.insert(CLIENT_REQUEST_ID, id);

@@ -80,8 +80,7 @@ impl Target {
     pub(super) fn identity(&self) -> Identity<'_> {
         match self {
             Self::Blob(container, blob) if container.as_str() == CONTAINER => {
-                let device = blob.as_str().split('/').next().unwrap_or_default();
-                Identity::Device(device)
+                Identity::Device(blob.device())
             }
             Self::Account | Self::Container(_) | Self::Blob(..) => Identity::Policy(ACCOUNT),
         }

@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::io::{Read, Seek};
 use std::pin::Pin;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use hyper::body::Body;
-use hyper::header::{ETAG, HeaderName, HeaderValue, LAST_MODIFIED};
+use hyper::header::{ETAG, HeaderName, HeaderValue, IntoHeaderName, LAST_MODIFIED};
 use hyper::{HeaderMap, StatusCode};
 use ironhub_domain::blob::record::BLOCKS_MAX;
 use ironhub_domain::blob::{Blob, BlockOrigin, Claim, Conditions};
@@ -22,7 +21,6 @@ use crate::conditions::{self, http_date};
 use crate::containers::writing::NewBlob;
 use crate::error::BlobError;
 use crate::quota::{Charge, FILE_BYTES, Upload};
-use crate::service::BlobService;
 use crate::sink::Sink;
 use crate::transfer_slots::TransferSlot;
 
@@ -39,7 +37,6 @@ pub(super) const CONTENT_MD5: HeaderName = HeaderName::from_static("content-md5"
 pub(super) async fn put_blob<B: Body<Data = Bytes>>(
     call: &BlobCall,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
     match headers::text(request, "x-ms-blob-type")? {
@@ -54,8 +51,7 @@ pub(super) async fn put_blob<B: Body<Data = Bytes>>(
     if expected.md5.is_none() {
         expected.md5 = headers::text(request, "x-ms-blob-content-md5")?.map(str::to_owned);
     }
-    let max = PUT_BLOB_BYTES_MAX;
-    let sink = receive::to_sink(body, max, expected, service, call).await?;
+    let sink = receive::to_sink(body, PUT_BLOB_BYTES_MAX, expected, call).await?;
     let (stored, sums) = sink.store(&call.name, new, call.now()).await?;
     let mut reply = write_reply(&stored);
     set_checksums(reply.headers_mut(), &sums);
@@ -68,7 +64,6 @@ pub(super) async fn put_blob<B: Body<Data = Bytes>>(
 pub(super) async fn put_block<B: Body<Data = Bytes>>(
     call: &BlobCall,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
     let id = call.query.only("blockid").ok_or(BlobError::QueryValue("blockid"))?;
@@ -76,10 +71,10 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
     // A block does not change the blob yet, but for a leased blob it needs the lease id.
     check_early(call, &conditions(call).lease_only()).await?;
     let sink = if request.contains_key(copy::SOURCE) {
-        copy::to_sink(call, service, BLOCK_BYTES_MAX).await?
+        copy::to_sink(call, BLOCK_BYTES_MAX).await?
     } else {
         let expected = headers::checksums(request)?;
-        receive::to_sink(body, BLOCK_BYTES_MAX, expected, service, call).await?
+        receive::to_sink(body, BLOCK_BYTES_MAX, expected, call).await?
     };
     let block = (id, block_expiry(call));
     let sums = sink.stage(&call.name, block, conditions(call).lease_only(), call.now()).await?;
@@ -94,7 +89,6 @@ pub(super) async fn put_block<B: Body<Data = Bytes>>(
 pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     call: &BlobCall,
     body: Pin<&mut B>,
-    service: &Arc<BlobService>,
 ) -> Result<Reply, BlobError> {
     let request = &call.head.headers;
     if headers::is_structured(request)? {
@@ -104,16 +98,17 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     let new = NewBlob { headers: call.blob_headers(false)?, md5, conditions: conditions(call) };
     check_early(call, &new.conditions).await?;
     let expected = headers::checksums(request)?;
-    service.check_room(0)?;
+    call.service.check_room(0)?;
     // A list of unknown length is treated as a long one.
     let is_short = body.size_hint().upper().is_some_and(|bytes| bytes <= SHORT_LIST_BYTES);
-    let slot = call.take_slot(service, is_short)?;
+    let slot = call.take_slot(is_short)?;
     if is_short {
         let list = parse_list(&receive::to_memory(body, LIST_BYTES_MAX, expected).await?)?;
         let committed = call.container.find(&call.name).await?.map_or(0, |blob| blob.segments);
         let staged = call.container.find_staging(&call.name)?.map_or(0, |staging| staging.blocks);
-        return service
-            .pace((committed + staged) as usize, commit(call, service, &slot, list, new))
+        return call
+            .service
+            .pace((committed + staged) as usize, commit(call, &slot, list, new))
             .await;
     }
     let mut file =
@@ -125,26 +120,24 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
             file.read_to_end(&mut xml)?;
             Ok(parse_list(&xml)?)
         });
-        commit(call, service, &slot, list.await?, new).await
+        commit(call, &slot, list.await?, new).await
     };
-    service.pace(BLOCKS_MAX, change).await
+    call.service.pace(BLOCKS_MAX, change).await
 }
 
 async fn commit(
     call: &BlobCall,
-    service: &BlobService,
     slot: &TransferSlot,
     list: Vec<(BlockOrigin, BlockId)>,
     new: NewBlob,
 ) -> Result<Reply, BlobError> {
-    let _charge = charge_list(call, service, slot, &list).await?;
+    let _charge = charge_list(call, slot, &list).await?;
     Ok(write_reply(&call.container.commit(&call.name, list, new, call.stamp()).await?))
 }
 
 /// Checks the quota for a list that repeats or keeps blocks. The uploads of the blocks assumed that they replace the blob.
 async fn charge_list(
     call: &BlobCall,
-    service: &BlobService,
     slot: &TransferSlot,
     list: &[(BlockOrigin, BlockId)],
 ) -> Result<Option<Charge>, BlobError> {
@@ -167,7 +160,7 @@ async fn charge_list(
     }
     let staging =
         (!staged.is_empty()).then(|| staged_bytes + (staged.len() as u64 - 1) * FILE_BYTES);
-    let mut charge = service.quota.begin(to_upload(call, staging).await?, bytes, slot).await?;
+    let mut charge = call.service.quota.begin(to_upload(call, staging).await?, bytes, slot).await?;
     if let Some(charge) = &mut charge {
         charge.add(bytes, slot).await?;
         charge.keep();
@@ -183,19 +176,17 @@ fn block_expiry(call: &BlobCall) -> UnixMs {
 /// Starts receiving at least `announced` bytes for the blob or the block of a request.
 pub(super) async fn begin_sink(
     call: &BlobCall,
-    service: &BlobService,
     slot: TransferSlot,
     expected: ExpectedChecksums,
     announced: u64,
 ) -> Result<Sink, BlobError> {
-    let charge = charge(call, service, &slot, announced).await?;
+    let charge = charge(call, &slot, announced).await?;
     Sink::begin(&call.container, slot, charge, expected, announced)
 }
 
 /// Starts counting the content of a request towards the quota of its device, if it has one.
 pub(super) async fn charge(
     call: &BlobCall,
-    service: &BlobService,
     slot: &TransferSlot,
     announced: u64,
 ) -> Result<Option<Charge>, BlobError> {
@@ -205,7 +196,7 @@ pub(super) async fn charge(
     let id = call.query.only("blockid").and_then(BlockId::parse).filter(|_| call.query.has("comp"));
     let block = id.map(|id| call.container.find_block(&call.name, &id)).transpose()?.flatten();
     let upload = to_upload(call, block.map(|block| block.segment.bytes)).await?;
-    service.quota.begin(upload, announced, slot).await
+    call.service.quota.begin(upload, announced, slot).await
 }
 
 /// The destination of a request that replaces the blob, and uncommitted blocks of this length.
@@ -233,10 +224,7 @@ pub(super) async fn delete(call: &BlobCall) -> Result<Reply, BlobError> {
         Some(_) => return Err(BlobError::HeaderValue(SNAPSHOTS.into())),
     }
     let mut reply = empty(StatusCode::ACCEPTED);
-    reply.headers_mut().insert(
-        HeaderName::from_static("x-ms-delete-type-permanent"),
-        HeaderValue::from_static("true"),
-    );
+    set_header(reply.headers_mut(), "x-ms-delete-type-permanent", "true");
     Ok(reply)
 }
 
@@ -295,12 +283,11 @@ fn acknowledge_structure(request: &HeaderMap, headers: &mut HeaderMap) {
 
 /// Clients parse this from the answer to every write (service-protocols.md 6.4).
 fn set_encrypted(headers: &mut HeaderMap) {
-    let name = HeaderName::from_static("x-ms-request-server-encrypted");
-    headers.insert(name, HeaderValue::from_static("true"));
+    set_header(headers, "x-ms-request-server-encrypted", "true");
 }
 
 /// Sets a header. The value must come from the hub itself or from another header, so it is valid.
-pub(super) fn set_header(headers: &mut HeaderMap, name: HeaderName, value: &str) {
+pub(super) fn set_header(headers: &mut HeaderMap, name: impl IntoHeaderName, value: &str) {
     if let Ok(value) = HeaderValue::from_str(value) {
         headers.insert(name, value);
     }

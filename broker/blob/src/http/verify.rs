@@ -11,7 +11,6 @@ use super::{BlobCall, headers};
 use crate::checksum::{Checksums, ExpectedChecksums, Sums};
 use crate::error::BlobError;
 use crate::reading::Download;
-use crate::service::BlobService;
 use crate::{blocking, conditions};
 
 /// Largest range, in bytes, for which a client may request a checksum (Azure: Get Blob).
@@ -21,7 +20,6 @@ const RANGE_CHECKSUM_BYTES_MAX: u64 = 4 << 20;
 /// twice instead of being kept in memory.
 pub(super) async fn add_range_checksums(
     call: &BlobCall,
-    service: &BlobService,
     blob: &(Blob, Content),
     range: &Range<u64>,
     reply: &mut HeaderMap,
@@ -31,7 +29,7 @@ pub(super) async fn add_range_checksums(
     if !with_crc64 && !with_md5 {
         return Ok(());
     }
-    let sums = compute(call, service, blob, range.clone(), ExpectedChecksums::default()).await?;
+    let sums = compute(call, blob, range.clone(), ExpectedChecksums::default()).await?;
     if with_crc64 {
         set_header(reply, headers::CRC64, &sums.crc64);
     }
@@ -71,7 +69,6 @@ pub(super) fn check_source(call: &BlobCall, source: &Blob) -> Result<(), BlobErr
 /// Checks the source of a copy of a whole blob. Returns its checksums if the request announces one.
 pub(super) async fn check_whole_source(
     call: &BlobCall,
-    service: &BlobService,
     source: &(Blob, Content),
 ) -> Result<Option<Sums>, BlobError> {
     check_source(call, &source.0)?;
@@ -80,19 +77,17 @@ pub(super) async fn check_whole_source(
         return Ok(None);
     }
     // The stored MD5 is no proof: clients can set it to any value.
-    compute(call, service, source, 0..source.0.bytes, expected).await.map(Some)
+    compute(call, source, 0..source.0.bytes, expected).await.map(Some)
 }
 
 /// Computes the checksums of a range, on threads for blocking work.
 async fn compute(
     call: &BlobCall,
-    service: &BlobService,
     (blob, content): &(Blob, Content),
     range: Range<u64>,
     expected: ExpectedChecksums,
 ) -> Result<Sums, BlobError> {
-    let mut reading =
-        Download::new(&call.container, content, range, call.download_slot(service, blob)?);
+    let mut reading = Download::new(&call.container, content, range, call.download_slot(blob)?);
     let mut sums = Checksums::new(expected);
     while let Some(bytes) = reading.next().await? {
         let updated = blocking(move || {
