@@ -1,6 +1,7 @@
 //! A hub for tests: a replicated state in memory, and nodes with their own folders.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::ops::{Bound, ControlFlow};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -9,6 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1::Builder;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
 use ironhub_domain::blob::memory::MemoryBlobs;
 use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRecords, BlobRefusal, Container, ContainerId, Content,
@@ -17,15 +23,45 @@ use ironhub_domain::blob::{
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::error::BlobError;
 use crate::files::{FileHost, Files};
+use crate::http::handle;
 use crate::service::BlobService;
 use crate::state::{ReplicatedState, Visit};
 
+pub(crate) const NOW: UnixMs = UnixMs(1_767_323_045_678);
+/// A whole second, because tokens expire at whole seconds.
+pub(crate) const UNTIL: UnixMs = UnixMs(1_767_326_646_000);
 /// The free disk space that files must leave, in bytes.
 pub(crate) const RESERVE: u64 = 4 << 20;
 pub(crate) const ROOMY: u64 = 1 << 40;
+
+/// The storage of a hub with one node.
+pub(crate) struct Endpoint {
+    pub(crate) service: Arc<BlobService>,
+    pub(crate) node: TestNode,
+}
+
+impl Endpoint {
+    pub(crate) fn new() -> Self {
+        let node = TestNode::start(&TestState::new(), 1, 1);
+        Self { service: node.lead(), node }
+    }
+}
+
+/// Serves the HTTP API on a connection, in a task of its own. The client checks the result.
+pub(crate) fn serve(
+    service: Arc<BlobService>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+) {
+    let answer = service_fn(move |request: Request<Incoming>| {
+        let service = service.clone();
+        async move { Ok::<_, Infallible>(handle(request, &service, NOW).await) }
+    });
+    tokio::spawn(Builder::new().half_close(true).serve_connection(TokioIo::new(stream), answer));
+}
 
 /// A node. Its folder is deleted on drop.
 pub(crate) struct TestNode {
@@ -33,20 +69,14 @@ pub(crate) struct TestNode {
     pub(crate) files: Arc<Files>,
     /// The simulated free disk space, in bytes.
     pub(crate) free: Arc<AtomicU64>,
-    state: Arc<TestState>,
+    pub(crate) state: Arc<TestState>,
 }
 
 impl TestNode {
-    /// Starts the node `id` of a hub with the nodes `1..=count`. `fill` creates its files.
-    pub(crate) fn start(
-        state: &Arc<TestState>,
-        id: u64,
-        count: u64,
-        fill: impl FnOnce(&std::path::Path),
-    ) -> Self {
+    /// Starts the node `id` of a hub with the nodes `1..=count`.
+    pub(crate) fn start(state: &Arc<TestState>, id: u64, count: u64) -> Self {
         let dir = std::env::temp_dir().join(format!("ironhub-blob-{:016x}", rand::random::<u64>()));
         std::fs::create_dir_all(&dir).unwrap();
-        fill(&dir);
         let free = Arc::new(AtomicU64::new(ROOMY));
         let seen = free.clone();
         let room = (Box::new(move || Ok(seen.load(Ordering::Relaxed))) as _, RESERVE);
@@ -59,12 +89,8 @@ impl TestNode {
 
     /// Starts the storage, as if this node had become the leader.
     pub(crate) fn lead(&self) -> Arc<BlobService> {
-        let service = BlobService::open(
-            &self.dir,
-            self.state.clone(),
-            self.files.clone(),
-            self.state.lease_clock(),
-        );
+        let now = self.state.lease_clock();
+        let service = BlobService::open(&self.dir, self.state.clone(), self.files.clone(), now);
         // The state in memory answers immediately.
         service.now_or_never().unwrap().unwrap()
     }
@@ -129,15 +155,8 @@ impl FileHost for TestHost {
     }
 
     fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError> {
-        Ok(self
-            .state
-            .records
-            .lock()
-            .files
-            .keys()
-            .copied()
-            .filter(|id| id.shard() == shard)
-            .collect())
+        let records = self.state.records.lock();
+        Ok(records.files.keys().copied().filter(|id| id.shard() == shard).collect())
     }
 
     fn take_changes(&self) -> Option<Vec<FileChange>> {
@@ -149,6 +168,7 @@ impl FileHost for TestHost {
 }
 
 /// The state of a partition that every command reaches at once.
+#[derive(Default)]
 pub(crate) struct TestState {
     pub(crate) records: Mutex<MemoryBlobs>,
     /// The lease clock, in milliseconds.
@@ -161,14 +181,8 @@ pub(crate) struct TestState {
 }
 
 impl TestState {
-    pub(crate) fn new(now: UnixMs) -> Arc<Self> {
-        Arc::new(Self {
-            records: Mutex::default(),
-            clock: AtomicU64::new(now.0),
-            commands: AtomicU64::new(0),
-            links: Mutex::default(),
-            sent_bytes: AtomicU64::new(0),
-        })
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self { clock: AtomicU64::new(NOW.0), ..Self::default() })
     }
 }
 

@@ -7,25 +7,12 @@ use ironhub_domain::blob::{Conditions, Usage};
 use super::writing::NewBlob;
 use super::*;
 use crate::reading::Download;
-use crate::service::{BlobService, CONTAINER};
-use crate::test_state::{TestNode, TestState};
+use crate::service::CONTAINER;
+use crate::test_state::{Endpoint, NOW};
 
-const NOW: UnixMs = UnixMs(1_767_323_045_678);
 const STAMP: Stamp = Stamp { now: NOW, lease_clock: NOW };
 
-struct Node {
-    state: Arc<TestState>,
-    service: Arc<BlobService>,
-    _node: TestNode,
-}
-
-impl Node {
-    fn new() -> Self {
-        let state = TestState::new(NOW);
-        let node = TestNode::start(&state, 1, 1, |_| {});
-        Self { state, service: node.lead(), _node: node }
-    }
-
+impl Endpoint {
     async fn create(&self, container: &str) -> Container {
         self.service.containers.create(&named(container), Default::default(), NOW).await.unwrap();
         self.service.containers.get(&named(container)).unwrap()
@@ -49,35 +36,35 @@ fn name() -> BlobName {
 
 #[tokio::test]
 async fn small_blobs_are_stored_as_files_if_the_state_is_full() {
-    let node = Node::new();
-    let container = node.create("abc").await;
+    let hub = Endpoint::new();
+    let container = hub.create("abc").await;
     let full = Usage { blobs: SMALL_BLOBS_MAX, bytes: 0 };
-    node.state.records.lock().usage.insert(container.id.clone(), full);
+    hub.node.state.records.lock().usage.insert(container.id.clone(), full);
     let blob = container.put_small(&name(), "1".into(), NewBlob::default(), STAMP).await.unwrap();
     assert!(!blob.is_small());
-    assert_eq!(node.read_first_part(&container).await, "1");
+    assert_eq!(hub.read_first_part(&container).await, "1");
 }
 
 #[tokio::test]
 async fn containers_are_listed_in_pages_and_their_number_is_limited() {
-    let node = Node::new();
+    let hub = Endpoint::new();
     for container in ["zzz", "up-1", "up-2", "abc"] {
-        node.create(container).await;
+        hub.create(container).await;
     }
     let names = |from: &str, prefix: &str, max| {
-        let (page, next) = node.service.containers.list(prefix, from, max).unwrap();
+        let (page, next) = hub.service.containers.list(prefix, from, max).unwrap();
         (page.into_iter().map(|one| one.id.name).collect::<Vec<_>>().join(" "), next)
     };
     assert_eq!(names("", "", 3), (format!("abc {CONTAINER} up-1"), Some("up-2".into())));
     assert_eq!(names("up-2", "", 3), ("up-2 zzz".into(), None));
     assert_eq!(names("", "up", 10), ("up-1 up-2".into(), None));
-    let again = node.service.containers.create(&named("abc"), Default::default(), NOW).await;
+    let again = hub.service.containers.create(&named("abc"), Default::default(), NOW).await;
     assert!(matches!(again, Err(BlobError::ContainerExists)));
-    let own = node.service.containers.delete(&named(CONTAINER), Conditions::default(), NOW).await;
+    let own = hub.service.containers.delete(&named(CONTAINER), Conditions::default(), NOW).await;
     assert!(matches!(own, Err(BlobError::ContainerOfHub)));
     for number in 5..CONTAINERS_MAX {
-        node.create(&format!("c-{number}")).await;
+        hub.create(&format!("c-{number}")).await;
     }
-    let refused = node.service.containers.create(&named("one-more"), Default::default(), NOW).await;
+    let refused = hub.service.containers.create(&named("one-more"), Default::default(), NOW).await;
     assert!(matches!(refused, Err(BlobError::TooManyContainers)));
 }

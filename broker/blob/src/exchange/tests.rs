@@ -12,28 +12,14 @@ use crate::ContainerName;
 use crate::account_key::hmac;
 use crate::sas::{ALL, Resource, SasError};
 use crate::service::ACCOUNT;
-use crate::test_state::{TestNode, TestState};
-
-const NOW: UnixMs = UnixMs(1_767_323_045_678);
-/// A whole second, because tokens expire at whole seconds.
-const UNTIL: UnixMs = UnixMs(1_767_326_646_000);
+use crate::test_state::{Endpoint, NOW, UNTIL};
 
 fn outbound() -> Outbound {
     Outbound::new(Networks::parse(["127.0.0.1"]).unwrap(), None).unwrap()
 }
 
-struct TestStorage {
-    service: Arc<BlobService>,
-    _node: TestNode,
-}
-
-impl TestStorage {
-    fn new() -> Self {
-        let node = TestNode::start(&TestState::new(NOW), 1, 1, |_| {});
-        Self { service: node.lead(), _node: node }
-    }
-
-    fn url(&self, permissions: &str) -> String {
+impl Endpoint {
+    fn container_url(&self, permissions: &str) -> String {
         let name = ContainerName::new("exports").unwrap();
         let token =
             self.service.key.current().token(Resource::Container(&name), permissions, UNTIL);
@@ -41,8 +27,11 @@ impl TestStorage {
     }
 
     fn open(&self, permissions: &str) -> SasContainer {
-        SasContainer::open(&self.service, "hub.test", &self.url(permissions), &outbound(), NOW)
-            .unwrap()
+        self.open_url(&self.container_url(permissions), NOW).unwrap()
+    }
+
+    fn open_url(&self, url: &str, now: UnixMs) -> Result<SasContainer, BlobError> {
+        SasContainer::open(&self.service, "hub.test", url, &outbound(), now)
     }
 
     async fn delete_blob(&self) {
@@ -72,7 +61,7 @@ async fn read(container: &SasContainer) -> Result<Vec<String>, BlobError> {
 
 #[tokio::test]
 async fn client_can_sign_the_url_with_the_account_key() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     let key = STANDARD.decode(hub.service.key.current().account_key()).unwrap();
     let version = "2021-12-02";
     let until = "2026-01-02T04:00:00Z";
@@ -94,7 +83,7 @@ async fn client_can_sign_the_url_with_the_account_key() {
 
 #[tokio::test]
 async fn written_blob_is_read_line_by_line() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     let container = hub.open(ALL);
     for (text, lines) in [
         ("", vec![]),
@@ -112,7 +101,7 @@ async fn written_blob_is_read_line_by_line() {
 
 #[tokio::test]
 async fn lines_can_span_several_pieces() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     let container = hub.open(ALL);
     let lines: Vec<String> = (0..5000).map(|n| format!("{n:0>width$}", width = n % 997)).collect();
     let mut writer = container.write(&blob(), NOW).await.unwrap();
@@ -127,7 +116,7 @@ async fn lines_can_span_several_pieces() {
 
 #[tokio::test]
 async fn dropped_writer_keeps_the_old_blob() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     let container = hub.open(ALL);
     write(&container, "old").await.unwrap();
     let mut writer = container.write(&blob(), NOW).await.unwrap();
@@ -138,7 +127,7 @@ async fn dropped_writer_keeps_the_old_blob() {
 
 #[tokio::test]
 async fn too_long_lines_and_invalid_utf8_are_refused() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     let container = hub.open(ALL);
     let longest = "x".repeat(LINE_BYTES_MAX);
     write(&container, &format!("{longest}\n{longest}")).await.unwrap();
@@ -153,7 +142,7 @@ async fn too_long_lines_and_invalid_utf8_are_refused() {
 
 #[tokio::test]
 async fn token_is_limited_by_its_permissions_and_expiry() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     // The container does not exist, and only a token with `c` may create it.
     let refused = write(&hub.open("rwdl"), "x").await;
     assert!(matches!(refused, Err(BlobError::ContainerNotFound)), "{refused:?}");
@@ -171,45 +160,33 @@ async fn token_is_limited_by_its_permissions_and_expiry() {
     assert_eq!(shown(write(&hub.open("rl"), "x").await.map(|_| ())), no);
     let late = hub.open(ALL).read(&blob(), UNTIL).await.map(|_| ());
     assert_eq!(shown(late), Err(SasError::Expired));
-    let expired = SasContainer::open(&hub.service, "hub.test", &hub.url(ALL), &outbound(), UNTIL);
+    let expired = hub.open_url(&hub.container_url(ALL), UNTIL);
     assert_eq!(shown(expired.map(|_| ())), Err(SasError::Expired));
-    let forged = hub.url("r").replace("sp=r", "sp=rwd");
-    let forged = SasContainer::open(&hub.service, "hub.test", &forged, &outbound(), NOW);
+    let forged = hub.container_url("r").replace("sp=r", "sp=rwd");
+    let forged = hub.open_url(&forged, NOW);
     assert_eq!(shown(forged.map(|_| ())), Err(SasError::Signature));
 }
 
 /// Serves the hub's endpoint on a loopback port, and opens the same container by that address.
 #[cfg(feature = "cloud-storage")]
-async fn over_the_wire(hub: &TestStorage, permissions: &str) -> SasContainer {
-    use hyper::service::service_fn;
-    use hyper_util::rt::TokioIo;
-
+async fn over_the_wire(hub: &Endpoint, permissions: &str) -> SasContainer {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let service = hub.service.clone();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let service = service.clone();
-            let answer = service_fn(move |request| {
-                let service = service.clone();
-                async move {
-                    let reply = crate::http::handle(request, &service, NOW).await;
-                    Ok::<_, std::convert::Infallible>(reply)
-                }
-            });
-            let serving = hyper::server::conn::http1::Builder::new();
-            // The client checks the result.
-            tokio::spawn(serving.serve_connection(TokioIo::new(stream), answer));
+            crate::test_state::serve(service.clone(), stream);
         }
     });
-    let url = hub.url(permissions).replace("https://hub.test", &format!("http://{address}"));
-    SasContainer::open(&hub.service, "hub.test", &url, &outbound(), NOW).unwrap()
+    let url =
+        hub.container_url(permissions).replace("https://hub.test", &format!("http://{address}"));
+    hub.open_url(&url, NOW).unwrap()
 }
 
 #[cfg(feature = "cloud-storage")]
 #[tokio::test]
 async fn external_container_is_read_and_written_over_http() {
-    let hub = TestStorage::new();
+    let hub = Endpoint::new();
     let here = hub.open(ALL);
     let there = over_the_wire(&hub, ALL).await;
     let refused = write(&there, "x").await;

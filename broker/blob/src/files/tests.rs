@@ -15,9 +15,8 @@ use crate::name::BlobName;
 use crate::reading::Download;
 use crate::service::BlobService;
 use crate::sink::Sink;
-use crate::test_state::{Link, ROOMY, TestNode, TestState};
+use crate::test_state::{Link, NOW, ROOMY, TestNode, TestState};
 
-const NOW: UnixMs = UnixMs(1_767_323_045_678);
 const CHUNK: u64 = CHUNK_BYTES as u64;
 
 /// The first node leads. The nodes do their background work only when a test asks for it.
@@ -37,22 +36,16 @@ fn generate(bytes: u64) -> Vec<u8> {
 
 impl Hub {
     async fn new(count: u64) -> Self {
-        let state = TestState::new(NOW);
-        let nodes: Vec<_> =
-            (1..=count).map(|id| TestNode::start(&state, id, count, |_| {})).collect();
+        let state = TestState::new();
+        let nodes: Vec<_> = (1..=count).map(|id| TestNode::start(&state, id, count)).collect();
         let hub = Self { service: nodes[0].lead(), state, nodes };
         hub.work(1).await;
         hub
     }
 
     fn begin(&self) -> Result<Sink, BlobError> {
-        Sink::begin(
-            self.service.containers.uploads(),
-            self.service.slots.take()?,
-            None,
-            Default::default(),
-            0,
-        )
+        let uploads = self.service.containers.uploads();
+        Sink::begin(uploads, self.service.slots.take()?, None, Default::default(), 0)
     }
 
     async fn put(&self, blob: &str, content: &[u8]) -> Result<(), BlobError> {
@@ -64,12 +57,8 @@ impl Hub {
     async fn get(&self, blob: &str, range: Option<Range<u64>>) -> Result<Vec<u8>, BlobError> {
         let uploads = self.service.containers.uploads();
         let (blob, content) = uploads.read(&name(blob)).await?;
-        let mut download = Download::new(
-            uploads,
-            &content,
-            range.unwrap_or(0..blob.bytes),
-            self.service.slots.take()?,
-        );
+        let range = range.unwrap_or(0..blob.bytes);
+        let mut download = Download::new(uploads, &content, range, self.service.slots.take()?);
         let mut read = Vec::new();
         while let Some(part) = download.next().await? {
             read.extend(part);
@@ -252,7 +241,7 @@ async fn files_spread_to_new_nodes_and_stay_readable_meanwhile() {
     for number in 0..30 {
         hub.put(&number.to_string(), &content).await.unwrap();
     }
-    hub.nodes.extend((4..=6).map(|id| TestNode::start(&hub.state, id, 6, |_| {})));
+    hub.nodes.extend((4..=6).map(|id| TestNode::start(&hub.state, id, 6)));
     hub.set_nodes(6);
     hub.service = hub.nodes[5].lead();
     hub.put("new", &content).await.unwrap();

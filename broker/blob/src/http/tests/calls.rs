@@ -44,7 +44,7 @@ async fn browsers_cannot_run_scripts_in_blobs() {
     ] {
         let url = endpoint.url(name, "");
         let put = format!("PUT {url}\nx-ms-blob-type: BlockBlob\n{headers}");
-        assert_eq!(endpoint.ask(&put, "<script>").await.summary(), "201");
+        endpoint.check(&put, "<script>", "201").await;
         let get = endpoint.get(name, "").await;
         assert_eq!(get.header("content-disposition"), disposition, "{name}");
         assert_eq!(get.header("content-security-policy"), "sandbox");
@@ -56,16 +56,11 @@ async fn browsers_cannot_run_scripts_in_blobs() {
 async fn blob_is_written_read_inspected_and_deleted() {
     let endpoint = Endpoint::new();
     let url = endpoint.url("d1/my file.txt", "");
-    let put = endpoint
-        .ask(
-            &format!(
-                "PUT {url}\nx-ms-blob-type: BlockBlob\nIf-None-Match: *\nContent-Type: text/plain\n\
-                 x-ms-meta-Source: camera\nx-ms-version: 2026-10-06\nx-ms-client-request-id: mine"
-            ),
-            "hello blob",
-        )
-        .await;
-    assert_eq!(put.summary(), "201");
+    let request = format!(
+        "PUT {url}\nx-ms-blob-type: BlockBlob\nIf-None-Match: *\nContent-Type: text/plain\n\
+         x-ms-meta-Source: camera\nx-ms-version: 2026-10-06\nx-ms-client-request-id: mine"
+    );
+    let put = endpoint.check(&request, "hello blob", "201").await;
     let md5 = md5_of(b"hello blob");
     assert_eq!(put.header("content-md5"), md5);
     assert_eq!(put.header("x-ms-request-server-encrypted"), "true");
@@ -96,7 +91,7 @@ async fn blob_is_written_read_inspected_and_deleted() {
     }
 
     let delete = endpoint.url_for("d1/my file.txt", "d", "");
-    assert_eq!(endpoint.ask(&format!("DELETE {delete}"), "").await.summary(), "202");
+    endpoint.check(&format!("DELETE {delete}"), "", "202").await;
     assert_eq!(endpoint.get("d1/my file.txt", "").await.summary(), "404 BlobNotFound");
     assert_eq!(endpoint.used_files(), 0);
 }
@@ -105,8 +100,7 @@ async fn blob_is_written_read_inspected_and_deleted() {
 async fn encoded_slash_equals_a_slash() {
     let endpoint = Endpoint::new();
     let url = endpoint.url("d1/a b/c", "").replacen("d1/a%20b/c", "d1%2Fa%20b%2fc", 1);
-    let put = endpoint.ask(&format!("PUT {url}\nx-ms-blob-type: BlockBlob"), "x").await;
-    assert_eq!(put.summary(), "201");
+    endpoint.check(&format!("PUT {url}\nx-ms-blob-type: BlockBlob"), "x", "201").await;
     assert_eq!(endpoint.get("d1/a b/c", "").await.text(), "x");
 }
 
@@ -121,12 +115,12 @@ async fn if_none_match_refuses_an_existing_blob() {
         (format!("PUT {url}\nx-ms-blob-type: BlockBlob\nIf-None-Match: *"), "second"),
         (format!("PUT {list}\nIf-None-Match: *"), xml),
     ] {
-        let again = endpoint.ask(&request, body).await;
-        assert_eq!(again.summary(), "409 BlobAlreadyExists");
+        endpoint.check(&request, body, "409 BlobAlreadyExists").await;
     }
     let create = endpoint.url_for("d1/a", "c", "");
-    let again = endpoint.ask(&format!("PUT {create}\nx-ms-blob-type: BlockBlob"), "x").await;
-    assert_eq!(again.summary(), "409 BlobAlreadyExists");
+    endpoint
+        .check(&format!("PUT {create}\nx-ms-blob-type: BlockBlob"), "x", "409 BlobAlreadyExists")
+        .await;
     assert_eq!(endpoint.get("d1/a", "").await.text(), "first");
     assert_eq!(endpoint.put("d1/a", "second").await.summary(), "201");
     assert_eq!(endpoint.get("d1/a", "").await.text(), "second");
@@ -242,10 +236,10 @@ async fn content_can_be_a_structured_message() {
     assert_eq!(answer.body, message);
     let mut changed = message.clone();
     changed[25] ^= 1;
-    assert_eq!(endpoint.ask(&put, changed).await.summary(), "400 Crc64Mismatch");
-    assert_eq!(endpoint.ask(&put, &message[..40]).await.summary(), "400 InvalidInput");
+    endpoint.check(&put, changed, "400 Crc64Mismatch").await;
+    endpoint.check(&put, &message[..40], "400 InvalidInput").await;
     let other = put.replace("XSM/1.0", "XSM/2.0");
-    assert_eq!(endpoint.ask(&other, message).await.summary(), "400 InvalidHeaderValue");
+    endpoint.check(&other, message, "400 InvalidHeaderValue").await;
     assert_eq!(endpoint.get("d1/a", "").await.text(), "123456789");
 }
 

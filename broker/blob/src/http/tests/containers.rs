@@ -22,7 +22,8 @@ fn signed(request: &str, token: &str) -> String {
     format!("{method} /{ACCOUNT}{path}{join}{token}\n{headers}")
 }
 
-async fn check(endpoint: &Endpoint, request: &str, expected: &str) -> Answer {
+/// Like [`Endpoint::check`], with the account's token and without a body.
+pub(super) async fn check(endpoint: &Endpoint, request: &str, expected: &str) -> Answer {
     let answer = endpoint.account(request, "").await;
     assert_eq!(answer.summary(), expected, "{request}");
     answer
@@ -191,7 +192,6 @@ async fn container_token_can_create_but_not_delete_its_container() {
         ("GET /?comp=list", "403 AuthenticationFailed"),
         ("DELETE /abc/a", "202"),
     ] {
-        let answer = endpoint.ask(&signed(request, &token), "").await;
-        assert_eq!(answer.summary(), expected, "{request}");
+        endpoint.check(&signed(request, &token), "", expected).await;
     }
 }

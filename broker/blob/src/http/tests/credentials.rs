@@ -34,15 +34,14 @@ async fn upload_url_is_valid_as_long_as_the_credential() {
     let (endpoint, good) = endpoint();
     let url = url(&endpoint, "d1/a");
     let put = format!("PUT {url}\nx-ms-blob-type: BlockBlob");
-    assert_eq!(endpoint.ask(&put, "x").await.summary(), "201");
+    endpoint.check(&put, "x", "201").await;
     assert_eq!(endpoint.ask(&format!("GET {url}"), "").await.text(), "x");
     for forged in [url.replacen("&si=", "&si=0", 1), url.replacen("&si=", "&is=", 1)] {
-        let refused = endpoint.ask(&format!("GET {forged}"), "").await.summary();
-        assert_eq!(refused, "403 AuthenticationFailed", "{forged}");
+        endpoint.check(&format!("GET {forged}"), "", "403 AuthenticationFailed").await;
     }
     good.store(false, Ordering::Relaxed);
-    assert_eq!(endpoint.ask(&put, "y").await.summary(), "403 AuthenticationFailed");
-    assert_eq!(endpoint.ask(&format!("GET {url}"), "").await.summary(), "403 AuthenticationFailed");
+    endpoint.check(&put, "y", "403 AuthenticationFailed").await;
+    endpoint.check(&format!("GET {url}"), "", "403 AuthenticationFailed").await;
 }
 
 #[tokio::test]

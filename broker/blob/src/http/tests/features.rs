@@ -1,5 +1,6 @@
 //! Tests the tables of "Supported operations" in docs/features/storage.md, and the operations that tools need besides transfers.
 
+use super::containers::check;
 use super::*;
 use crate::service::ACCOUNT;
 
@@ -79,7 +80,7 @@ async fn unsupported_features_get_an_error_code_of_azure_and_change_nothing() {
     ];
     for (requests, expected) in table {
         for request in *requests {
-            assert_eq!(endpoint.account(request, "").await.summary(), *expected, "{request}");
+            check(&endpoint, request, expected).await;
         }
     }
     let after = endpoint.account("GET /abc/a", "").await;

@@ -1,5 +1,6 @@
 //! Leases and copies over HTTP. Other tests cover their rules.
 
+use super::containers::check;
 use super::*;
 
 const ID: &str = "11111111-2222-3333-4444-555555555555";
@@ -27,9 +28,9 @@ async fn a_leased_blob_is_written_by_its_holder_and_read_by_everybody() {
     let url = endpoint.url("d1/a", "");
     // As `upload_blob(data, lease=lease)` of azure-storage-blob 12.31.1 (Python) writes it.
     let put = format!("PUT {url}\nx-ms-blob-type: BlockBlob\nIf-None-Match: *");
-    assert_eq!(endpoint.ask(&put, "second").await.summary(), "412 LeaseIdMissing");
+    endpoint.check(&put, "second", "412 LeaseIdMissing").await;
     let put = format!("{put}\nx-ms-lease-id: {ID}");
-    assert_eq!(endpoint.ask(&put, "second").await.summary(), "201");
+    endpoint.check(&put, "second", "201").await;
     let read = endpoint.get("d1/a", "").await;
     let state =
         ["status", "state", "duration"].map(|n| read.header(&format!("x-ms-lease-{n}")).to_owned());
@@ -38,9 +39,9 @@ async fn a_leased_blob_is_written_by_its_holder_and_read_by_everybody() {
     assert_eq!(endpoint.lease("d1/a", &renew).await.summary(), "200");
     let broken = endpoint.lease("d1/a", "break\nx-ms-lease-break-period: 0").await;
     assert_eq!((broken.summary().as_str(), broken.header("x-ms-lease-time")), ("202", "0"));
-    assert_eq!(endpoint.ask(&put, "third").await.summary(), "412 LeaseLost");
+    endpoint.check(&put, "third", "412 LeaseLost").await;
     assert_eq!(endpoint.put("d1/a", "third").await.summary(), "201");
-    assert_eq!(endpoint.ask(&put, "x").await.summary(), "412 LeaseNotPresentWithBlobOperation");
+    endpoint.check(&put, "x", "412 LeaseNotPresentWithBlobOperation").await;
     for wrong in ["take", "renew", "acquire", "acquire\nx-ms-lease-duration: 14"] {
         assert_eq!(endpoint.lease("d1/a", wrong).await.status, 400, "{wrong}");
     }
@@ -50,11 +51,7 @@ async fn a_leased_blob_is_written_by_its_holder_and_read_by_everybody() {
 async fn a_leased_container_is_deleted_by_its_holder_only() {
     let endpoint = Endpoint::new();
     let here = "/abc?restype=container";
-    let ask = async |request: String, expected: &str| {
-        let answer = endpoint.account(&request, "").await;
-        assert_eq!(answer.summary(), expected, "{request}");
-        answer
-    };
+    let ask = async |request: String, expected: &str| check(&endpoint, &request, expected).await;
     let lease = |action: &str| format!("PUT {here}&comp=lease\nx-ms-lease-action: {action}");
     let acquire = lease(&format!("acquire\nx-ms-lease-duration: 60\nx-ms-proposed-lease-id: {ID}"));
     let shown = format!("x-ms-lease-id: {ID}");
@@ -117,7 +114,7 @@ async fn a_block_can_have_the_content_of_another_blob() {
         ),
         (stage("AAAD", "d1/b", "").replace("sig=", "sig=A"), "403 AuthenticationFailed"),
     ] {
-        assert_eq!(endpoint.ask(&request, "").await.summary(), expected, "{request}");
+        endpoint.check(&request, "", expected).await;
     }
     let ids = ["AAAC", "AAAB", "AAAA"].map(|id| format!("<Latest>{id}</Latest>")).concat();
     let list = endpoint.put_list("d1/c", &format!("<BlockList>{ids}</BlockList>")).await;
@@ -132,7 +129,7 @@ async fn a_copy_stays_when_its_source_is_replaced() {
         format!("PUT {}\nhost: hub.test\nx-ms-copy-source: {from}", endpoint.url(to, ""))
     };
     let source = format!("https://hub.test{}", endpoint.url("d1/a", ""));
-    assert_eq!(endpoint.ask(&copy("d1/b", source.clone()), "").await.summary(), "404 BlobNotFound");
+    endpoint.check(&copy("d1/b", source.clone()), "", "404 BlobNotFound").await;
     endpoint.put("d1/a", "content").await;
     let copied = endpoint.ask(&copy("d1/b", source.clone()), "").await;
     assert_eq!((copied.status, copied.header("x-ms-copy-status")), (202, "success"));
@@ -141,15 +138,9 @@ async fn a_copy_stays_when_its_source_is_replaced() {
     assert_eq!((read.text(), read.header("x-ms-copy-status")), ("content", "success"));
 
     let unsigned = source.split('?').next().unwrap().to_owned();
-    assert_eq!(
-        endpoint.ask(&copy("d1/b", unsigned), "").await.summary(),
-        "403 AuthenticationFailed"
-    );
+    endpoint.check(&copy("d1/b", unsigned), "", "403 AuthenticationFailed").await;
     let elsewhere = source.replace("hub.test", "127.0.0.1");
-    assert_eq!(
-        endpoint.ask(&copy("d1/b", elsewhere), "").await.summary(),
-        "400 CopyAcrossAccountsNotSupported"
-    );
+    endpoint.check(&copy("d1/b", elsewhere), "", "400 CopyAcrossAccountsNotSupported").await;
 }
 
 #[tokio::test]
@@ -181,11 +172,7 @@ async fn a_copy_has_its_own_metadata_or_that_of_its_source() {
         ),
         ("x-ms-tags: a=b", "400 UnsupportedHeader", ("1", "2"), "text/x"),
     ] {
-        assert_eq!(
-            endpoint.ask(&format!("{copy}\n{headers}"), "").await.summary(),
-            answer,
-            "{headers}"
-        );
+        endpoint.check(&format!("{copy}\n{headers}"), "", answer).await;
         let read = endpoint.get("d1/b", "").await;
         let shown = (read.header("x-ms-meta-a"), read.header("x-ms-meta-b"));
         assert_eq!((shown, read.header("content-type")), (metadata, content_type), "{headers}");

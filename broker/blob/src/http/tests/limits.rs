@@ -7,6 +7,7 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::containers::check;
 use super::sockets::connect;
 use super::*;
 use crate::quota::FILE_BYTES;
@@ -47,13 +48,7 @@ async fn stalled_requests_do_not_block_lists_or_other_devices() {
         assert_eq!(endpoint.put_block("quick/b", "AAAA", "x").await.summary(), "201");
         let xml = "<BlockList><Latest>AAAA</Latest></BlockList>";
         assert_eq!(endpoint.put_list("quick/b", xml).await.summary(), "201");
-        assert_eq!(
-            endpoint
-                .account("GET /ironhub-uploads?restype=container&comp=list", "")
-                .await
-                .summary(),
-            "200"
-        );
+        check(&endpoint, "GET /ironhub-uploads?restype=container&comp=list", "200").await;
     };
     tokio::time::timeout(PATIENCE, others)
         .await
@@ -94,7 +89,7 @@ async fn repeated_and_abandoned_uploads_do_not_use_up_the_quota() {
         assert_eq!(endpoint.put_block(blob, "AAAA", half.clone()).await.summary(), "201");
     }
     let earlier = format!("PUT /{CONTAINER}/d1/c{token}&comp=block&blockid=ZZZZ");
-    assert_eq!(endpoint.ask(&earlier, half.clone()).await.summary(), "201");
+    endpoint.check(&earlier, half.clone(), "201").await;
     for _upload in 0..3 {
         for block in ["AAAA", "AAAA", "BBBB", "BBBB"] {
             assert_eq!(endpoint.put_block("d1/c", block, half.clone()).await.summary(), "201");
@@ -142,7 +137,7 @@ async fn copies_and_lists_of_blocks_have_the_limits_of_uploads() {
     let copy = |to: &str| {
         format!("PUT {}\nhost: hub.test\nx-ms-copy-source: {source}", endpoint.url(to, ""))
     };
-    assert_eq!(endpoint.ask(&copy("d1/b"), "").await.summary(), "403 UploadQuotaExceeded");
+    endpoint.check(&copy("d1/b"), "", "403 UploadQuotaExceeded").await;
     assert_eq!(endpoint.put_block("d1/c", "AAAA", "x").await.summary(), "201");
     endpoint.node.free.store(RESERVE - 1, Ordering::Relaxed);
     let list = endpoint.put_list("d1/c", "<BlockList><Latest>AAAA</Latest></BlockList>").await;

@@ -19,18 +19,7 @@ use hyper::{HeaderMap, Request};
 use super::*;
 use crate::sas::{Resource, UPLOAD};
 use crate::service::CONTAINER;
-use crate::test_state::{RESERVE, TestNode, TestState};
-
-const NOW: UnixMs = UnixMs(1_767_323_045_678);
-/// A whole second, because tokens expire at whole seconds.
-const UNTIL: UnixMs = UnixMs(1_767_326_646_000);
-
-/// An endpoint with its own folder, which is deleted on drop.
-struct Endpoint {
-    service: Arc<BlobService>,
-    node: TestNode,
-    state: Arc<TestState>,
-}
+use crate::test_state::{Endpoint, NOW, RESERVE, UNTIL};
 
 struct Answer {
     status: u16,
@@ -63,12 +52,6 @@ impl Answer {
 }
 
 impl Endpoint {
-    fn new() -> Self {
-        let state = TestState::new(NOW);
-        let node = TestNode::start(&state, 1, 1, |_| {});
-        Self { service: node.lead(), node, state }
-    }
-
     /// The path and query with a token for a blob. The parameters in `extra` precede the token.
     fn url(&self, blob: &str, extra: &str) -> String {
         self.url_for(blob, UPLOAD, extra)
@@ -97,6 +80,13 @@ impl Endpoint {
         Answer { status: head.status.as_u16(), headers: head.headers, body }
     }
 
+    /// Sends a request, and compares the [summary](Answer::summary) of its answer.
+    async fn check(&self, request: &str, body: impl Into<Vec<u8>>, expected: &str) -> Answer {
+        let answer = self.ask(request, body).await;
+        assert_eq!(answer.summary(), expected, "{request}");
+        answer
+    }
+
     async fn put(&self, blob: &str, body: impl Into<Vec<u8>>) -> Answer {
         let url = self.url(blob, "");
         self.ask(&format!("PUT {url}\nx-ms-blob-type: BlockBlob"), body).await
@@ -123,6 +113,6 @@ impl Endpoint {
 
     /// The number of files that blobs use.
     fn used_files(&self) -> usize {
-        self.state.records.lock().files.len()
+        self.node.state.records.lock().files.len()
     }
 }

@@ -31,7 +31,7 @@ async fn token_must_cover_the_blob_and_the_operation() {
         ),
         (format!("GET {}", read.replacen("/d1/a?", "?", 1)), "400 InvalidUri"),
     ] {
-        assert_eq!(endpoint.ask(&request, "x").await.summary(), expected, "{request}");
+        endpoint.check(&request, "x", expected).await;
     }
     let late = UnixMs(UNTIL.0);
     let request = Request::builder().uri(&read).body(Full::<Bytes>::default()).unwrap();
@@ -63,13 +63,13 @@ async fn path_traversal_is_refused_with_any_token() {
         for method in ["PUT", "GET", "DELETE"] {
             let request =
                 format!("{method} /{CONTAINER}/{name}?{token}\nx-ms-blob-type: BlockBlob");
-            assert_eq!(endpoint.ask(&request, "x").await.summary(), "400 InvalidUri", "{request}");
+            endpoint.check(&request, "x", "400 InvalidUri").await;
         }
     }
     // Similar names, for which this token is not valid.
     for name in ["%2Fetc%2Fpasswd", "/etc/passwd", "d1/"] {
         let request = format!("PUT /{CONTAINER}/{name}?{token}\nx-ms-blob-type: BlockBlob");
-        assert_eq!(endpoint.ask(&request, "x").await.summary(), "403 AuthenticationFailed");
+        endpoint.check(&request, "x", "403 AuthenticationFailed").await;
     }
     assert_eq!(endpoint.files(), 0);
 }
@@ -78,84 +78,43 @@ async fn path_traversal_is_refused_with_any_token() {
 async fn invalid_requests_are_refused_and_leave_no_files() {
     let endpoint = Endpoint::new();
     let plain = endpoint.url("d1/a", "");
-    let with = |extra: &str| endpoint.url("d1/a", extra);
-    let typed = "x-ms-blob-type: BlockBlob";
+    let typed = "\nx-ms-blob-type: BlockBlob";
+    let upload = format!("PUT {plain}{typed}");
     let too_long = "A".repeat(92);
+    let put = |extra: &str| format!("PUT {}", endpoint.url("d1/a", extra));
+    let get = |extra: &str| format!("GET {}", endpoint.url("d1/a", extra));
+    let list = put("comp=blocklist&");
+    let bad_query = "400 InvalidQueryParameterValue";
     for (request, body, expected) in [
         (format!("PUT {plain}"), "x", "400 MissingRequiredHeader"),
         (format!("PUT {plain}\nx-ms-blob-type: PageBlob"), "x", "400 InvalidHeaderValue"),
-        (format!("PUT {plain}\n{typed}\nx-ms-copy-source: no URL"), "", "400 InvalidHeaderValue"),
-        (
-            format!("PUT {plain}\n{typed}\nx-ms-structured-body: XSM/1.0"),
-            "x",
-            "400 InvalidHeaderValue",
-        ),
-        (
-            format!("PUT {plain}\n{typed}\nContent-MD5: AAAAAAAAAAAAAAAAAAAAAA=="),
-            "x",
-            "400 Md5Mismatch",
-        ),
-        (
-            format!("PUT {plain}\n{typed}\nx-ms-content-crc64: AAAAAAAAAAA="),
-            "x",
-            "400 Crc64Mismatch",
-        ),
-        (format!("PUT {plain}\n{typed}\nIf-Match: \"0x1\""), "x", "412 ConditionNotMet"),
-        (format!("PUT {}", with("comp=block&")), "x", "400 InvalidQueryParameterValue"),
-        (format!("PUT {}", with("comp=block&blockid=&")), "x", "400 InvalidQueryParameterValue"),
-        (format!("PUT {}", with("comp=block&blockid=*&")), "x", "400 InvalidQueryParameterValue"),
-        (
-            format!("PUT {}", with(&format!("comp=block&blockid={too_long}&"))),
-            "x",
-            "400 InvalidQueryParameterValue",
-        ),
-        (
-            format!("PUT {}", with("comp=block&blockid=AAAA&blockid=BBBB&")),
-            "x",
-            "400 InvalidQueryParameterValue",
-        ),
-        (
-            format!("PUT {}\nContent-MD5: AAAA", with("comp=block&blockid=AAAA&")),
-            "x",
-            "400 Md5Mismatch",
-        ),
-        (format!("PUT {}", with("comp=blocklist&")), "no xml", "400 InvalidXmlDocument"),
-        (format!("PUT {}", with("comp=blocklist&")), "", "400 InvalidXmlDocument"),
-        (
-            format!("PUT {}", with("comp=blocklist&")),
-            "<BlockList><Latest>?</Latest></BlockList>",
-            "400 InvalidBlockList",
-        ),
-        (
-            format!("PUT {}", with("comp=blocklist&")),
-            "<BlockList><Latest>AAAA</Latest></BlockList>",
-            "400 InvalidBlockList",
-        ),
-        (
-            format!("GET {}", with("comp=blocklist&blocklisttype=every&")),
-            "",
-            "400 InvalidQueryParameterValue",
-        ),
-        (format!("GET {}", with("comp=blocklist&")), "", "404 BlobNotFound"),
+        (format!("{upload}\nx-ms-copy-source: no URL"), "", "400 InvalidHeaderValue"),
+        (format!("{upload}\nx-ms-structured-body: XSM/1.0"), "x", "400 InvalidHeaderValue"),
+        (format!("{upload}\nContent-MD5: AAAAAAAAAAAAAAAAAAAAAA=="), "x", "400 Md5Mismatch"),
+        (format!("{upload}\nx-ms-content-crc64: AAAAAAAAAAA="), "x", "400 Crc64Mismatch"),
+        (format!("{upload}\nIf-Match: \"0x1\""), "x", "412 ConditionNotMet"),
+        (put("comp=block&"), "x", bad_query),
+        (put("comp=block&blockid=&"), "x", bad_query),
+        (put("comp=block&blockid=*&"), "x", bad_query),
+        (put(&format!("comp=block&blockid={too_long}&")), "x", bad_query),
+        (put("comp=block&blockid=AAAA&blockid=BBBB&"), "x", bad_query),
+        (put("comp=block&blockid=AAAA&") + "\nContent-MD5: AAAA", "x", "400 Md5Mismatch"),
+        (list.clone(), "no xml", "400 InvalidXmlDocument"),
+        (list.clone(), "", "400 InvalidXmlDocument"),
+        (list.clone(), "<BlockList><Latest>?</Latest></BlockList>", "400 InvalidBlockList"),
+        (list, "<BlockList><Latest>AAAA</Latest></BlockList>", "400 InvalidBlockList"),
+        (get("comp=blocklist&blocklisttype=every&"), "", bad_query),
+        (get("comp=blocklist&"), "", "404 BlobNotFound"),
         (format!("GET {plain}"), "", "404 BlobNotFound"),
         (format!("HEAD {plain}"), "", "404 BlobNotFound"),
-        (
-            format!("PUT {}\n{typed}", with("comp=block&comp=blocklist&")),
-            "x",
-            "400 InvalidQueryParameterValue",
-        ),
-        (format!("PUT {}", with("comp=page&")), "", "400 InvalidQueryParameterValue"),
-        (format!("PUT {}", with("comp=lease&")), "", "400 MissingRequiredHeader"),
-        (
-            format!("GET {}", with("snapshot=2026-01-01T00:00:00Z&")),
-            "",
-            "400 UnsupportedQueryParameter",
-        ),
+        (put("comp=block&comp=blocklist&") + typed, "x", bad_query),
+        (put("comp=page&"), "", bad_query),
+        (put("comp=lease&"), "", "400 MissingRequiredHeader"),
+        (get("snapshot=2026-01-01T00:00:00Z&"), "", "400 UnsupportedQueryParameter"),
         (format!("POST {plain}"), "x", "405 UnsupportedHttpVerb"),
         (format!("OPTIONS {plain}"), "", "405 UnsupportedHttpVerb"),
     ] {
-        let answer = endpoint.ask(&request, body).await;
-        assert_eq!(answer.summary(), expected, "{request}");
+        let answer = endpoint.check(&request, body, expected).await;
         assert!(!answer.header("x-ms-request-id").is_empty());
     }
     sockets::no_files(&endpoint).await;

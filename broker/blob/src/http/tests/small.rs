@@ -7,7 +7,7 @@ use super::*;
 #[tokio::test]
 async fn a_small_blob_is_one_command_and_a_larger_one_is_a_file() {
     let endpoint = Endpoint::new();
-    let commands = || endpoint.state.commands.load(Ordering::Relaxed);
+    let commands = || endpoint.node.state.commands.load(Ordering::Relaxed);
     let before = commands();
     let small = "x".repeat(SMALL_BLOB_BYTES_MAX);
     let etag = endpoint.put("d1/a", small.clone()).await.header("etag").to_owned();
@@ -31,11 +31,11 @@ async fn lease_expires_by_the_lease_clock() {
     endpoint.put("d1/a", "").await;
     let url = endpoint.url("d1/a", "comp=lease&");
     let acquire = format!("PUT {url}\nx-ms-lease-action: acquire\nx-ms-lease-duration: 15");
-    assert_eq!(endpoint.ask(&acquire, "").await.summary(), "201");
-    endpoint.state.clock.fetch_add(14_999, Ordering::Relaxed);
+    endpoint.check(&acquire, "", "201").await;
+    endpoint.node.state.clock.fetch_add(14_999, Ordering::Relaxed);
     assert_eq!(endpoint.get("d1/a", "").await.header("x-ms-lease-state"), "leased");
-    assert_eq!(endpoint.ask(&acquire, "").await.summary(), "409 LeaseAlreadyPresent");
-    endpoint.state.clock.fetch_add(1, Ordering::Relaxed);
+    endpoint.check(&acquire, "", "409 LeaseAlreadyPresent").await;
+    endpoint.node.state.clock.fetch_add(1, Ordering::Relaxed);
     assert_eq!(endpoint.get("d1/a", "").await.header("x-ms-lease-state"), "expired");
-    assert_eq!(endpoint.ask(&acquire, "").await.summary(), "201");
+    endpoint.check(&acquire, "", "201").await;
 }

@@ -1,30 +1,15 @@
 //! Tests whole connections in memory, with invalid or incomplete data. Tokio's clock is paused, so waiting takes no
 //! time.
 
-use std::convert::Infallible;
-
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::super::receive::{PROGRESS_BYTES, PROGRESS_TIME};
 use super::*;
+use crate::test_state::serve;
 
 pub(super) fn connect(endpoint: &Endpoint) -> DuplexStream {
     let (client, server) = duplex(64 * 1024);
-    let service = endpoint.service.clone();
-    let answer = service_fn(move |request: Request<Incoming>| {
-        let service = service.clone();
-        async move { Ok::<_, Infallible>(handle(request, &service, NOW).await) }
-    });
-    let serving = hyper::server::conn::http1::Builder::new()
-        .half_close(true)
-        .serve_connection(TokioIo::new(server), answer);
-    tokio::spawn(async move {
-        // The client checks the result.
-        let _ = serving.await;
-    });
+    serve(endpoint.service.clone(), server);
     client
 }
 
