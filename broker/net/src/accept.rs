@@ -70,7 +70,7 @@ where
     H: Fn(TcpStream, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    run(listener, options, plain_handler(handle)).await;
+    run(listener, options, Rc::new(move |stream, peer| Box::pin(handle(stream, peer)))).await;
 }
 
 /// Accepts TLS connections on the current worker, until the gate or the listener is closed. A handshake that takes
@@ -84,31 +84,9 @@ pub async fn tls<H, F>(
     H: Fn(TlsConnection, Peer) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
-    let handler = tls_handler(tls, options.record, handle);
-    run(listener, options, handler).await;
-}
-
-/// The session of a connection.
-type ConnectionTask = Pin<Box<dyn Future<Output = ()>>>;
-/// Starts the session of an admitted connection.
-type Handler = Rc<dyn Fn(TcpStream, Peer) -> ConnectionTask>;
-
-fn plain_handler<H, F>(handle: H) -> Handler
-where
-    H: Fn(TcpStream, Peer) -> F + 'static,
-    F: Future<Output = ()> + 'static,
-{
-    Rc::new(move |stream, peer| Box::pin(handle(stream, peer)))
-}
-
-/// Adds a TLS handshake to a handler.
-fn tls_handler<H, F>(tls: TlsOptions, record: RecordRefusal, handle: H) -> Handler
-where
-    H: Fn(TlsConnection, Peer) -> F + 'static,
-    F: Future<Output = ()> + 'static,
-{
+    let record = options.record;
     let handle = Rc::new(handle);
-    Rc::new(move |stream: TcpStream, peer: Peer| {
+    let handler: Handler = Rc::new(move |stream: TcpStream, peer: Peer| {
         peer.login.allow(tls.deadline);
         // The state of the handshake is large and short-lived. It is boxed, so that it is freed when the session
         // starts.
@@ -118,8 +96,14 @@ where
             let Some((stream, peer)) = handshake.await else { return };
             handle(stream, peer).await;
         })
-    })
+    });
+    run(listener, options, handler).await;
 }
+
+/// The session of a connection.
+type ConnectionTask = Pin<Box<dyn Future<Output = ()>>>;
+/// Starts the session of an admitted connection.
+type Handler = Rc<dyn Fn(TcpStream, Peer) -> ConnectionTask>;
 
 /// Completes the TLS handshake, and adds the client's certificate to the peer. `None` if the handshake failed.
 async fn shake_hands(

@@ -101,11 +101,7 @@ pub fn ensure(dir: &Path, hostname: &str, now: UnixMs) -> anyhow::Result<Vec<Ser
 
 /// The server certificates that another node has created with [`ensure`], the preferred one first.
 pub fn list(dir: &Path) -> Vec<ServerCertificate> {
-    let all = FAMILIES.iter().map(|family| ServerCertificate {
-        cert: dir.join(family.file("server.pem")),
-        key: dir.join(family.file("server.key")),
-    });
-    all.collect()
+    FAMILIES.iter().map(|family| family.server_files(dir)).collect()
 }
 
 /// Whether the file contains the key of an authority, but is damaged.
@@ -130,6 +126,11 @@ impl Family {
         name.replace('.', &format!("{}.", self.suffix))
     }
 
+    fn server_files(&self, dir: &Path) -> ServerCertificate {
+        let [cert, key] = ["server.pem", "server.key"].map(|name| dir.join(self.file(name)));
+        ServerCertificate { cert, key }
+    }
+
     /// Returns the authority's certificate in PEM, and the server certificate. `known` is the authority's existing
     /// certificate, if there is one.
     fn ensure(
@@ -141,10 +142,7 @@ impl Family {
     ) -> anyhow::Result<(String, ServerCertificate)> {
         let ca_key = dir.join(self.file("ca.key"));
         let made_for = dir.join(self.file("server.names"));
-        let served = ServerCertificate {
-            cert: dir.join(self.file("server.pem")),
-            key: dir.join(self.file("server.key")),
-        };
+        let served = self.server_files(dir);
         let known = known.filter(|known| ca_key.exists() && authority::is_valid(known, now));
         let names = names(hostname, further_names());
         let wanted = names.join(" ");

@@ -19,7 +19,7 @@ const CHECK_PAUSE: Duration = Duration::from_millis(100);
 const CHECK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Bytes that the hub has written, and that do not fit into the client's window.
-static UNSENT_BYTES: libc::c_int = 128 * 1024;
+const UNSENT_BYTES: libc::c_int = 128 * 1024;
 
 /// The TCP connection below a stream, regardless of the layers between them. Only for use while the stream is open:
 /// afterwards, the number of its socket may belong to another socket.
@@ -45,12 +45,7 @@ impl RawSocket {
     /// towards the limit of a container. Data under way is not included, so this does not slow down fast clients.
     pub fn limit_unsent(self) {
         let Some(socket) = self.0 else { return };
-        let size = size_of_val(&UNSENT_BYTES) as libc::socklen_t;
-        let value = (&raw const UNSENT_BYTES).cast();
-        // SAFETY: the option takes an int. The call fails if the number is not a socket.
-        unsafe {
-            libc::setsockopt(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, value, size)
-        };
+        set_option(socket, libc::IPPROTO_TCP, libc::TCP_NOTSENT_LOWAT, UNSENT_BYTES);
     }
 
     /// Makes the system discard unsent data when the stream is closed, instead of sending it (`SO_LINGER` with zero
@@ -58,18 +53,15 @@ impl RawSocket {
     pub fn discard_unsent(self) {
         let Some(socket) = self.0 else { return };
         let linger = libc::linger { l_onoff: 1, l_linger: 0 };
-        let size = size_of_val(&linger) as libc::socklen_t;
-        // SAFETY: the option takes a `linger` of this size. The call fails if the number is not a socket.
-        unsafe {
-            libc::setsockopt(
-                socket,
-                libc::SOL_SOCKET,
-                libc::SO_LINGER,
-                (&raw const linger).cast(),
-                size,
-            );
-        }
+        set_option(socket, libc::SOL_SOCKET, libc::SO_LINGER, linger);
     }
+}
+
+/// Sets an option, which must take a `T`. Does nothing if the number is not a socket.
+pub(crate) fn set_option<T>(socket: RawFd, level: libc::c_int, option: libc::c_int, value: T) {
+    let size = size_of::<T>() as libc::socklen_t;
+    // SAFETY: the call reads at most `size` bytes of the value.
+    unsafe { libc::setsockopt(socket, level, option, (&raw const value).cast(), size) };
 }
 
 /// Lets a request abort its connection, including all data that waits to be sent. Used when a client loses access to

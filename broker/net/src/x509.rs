@@ -143,13 +143,9 @@ impl UploadedAuthority {
             return Err(UploadError::TooLarge);
         }
         let der = der(text)?;
-        if der.len() > AUTHORITY_BYTES_MAX {
-            return Err(UploadError::TooLarge);
-        }
-        let (rest, parsed) = X509Certificate::from_der(&der).map_err(|_| UploadError::NotX509)?;
-        if !rest.is_empty() {
+        let Ok(([], parsed)) = X509Certificate::from_der(&der) else {
             return Err(UploadError::NotX509);
-        }
+        };
         if !may_sign(&parsed) {
             return Err(UploadError::NotAuthority);
         }
@@ -165,11 +161,7 @@ impl UploadedAuthority {
 
 /// Parses the certificate of an enrollment, in the same formats. It may have expired.
 pub fn parse_enrolled(text: &str) -> Result<EnrolledCertificate, UploadError> {
-    let der = der(text)?;
-    if der.len() > AUTHORITY_BYTES_MAX {
-        return Err(UploadError::TooLarge);
-    }
-    describe(&der).ok_or(UploadError::NotX509)
+    describe(&der(text)?).ok_or(UploadError::NotX509)
 }
 
 /// Like [`parse_enrolled`], for a group. Old authorities have no basic constraints, so only `CA:false` is refused.
@@ -202,24 +194,21 @@ pub(crate) fn unix_time(time: ASN1Time) -> UnixMs {
 }
 
 pub(crate) fn may_sign(certificate: &X509Certificate<'_>) -> bool {
-    let is_ca = match certificate.basic_constraints() {
-        Ok(Some(constraints)) => constraints.value.ca,
-        Ok(None) | Err(_) => false,
-    };
-    is_ca
-        && match certificate.key_usage() {
-            Ok(usage) => usage.is_none_or(|usage| usage.value.key_cert_sign()),
-            Err(_) => false,
-        }
+    matches!(certificate.basic_constraints(), Ok(Some(constraints)) if constraints.value.ca)
+        && certificate
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
 fn der(text: &str) -> Result<Vec<u8>, UploadError> {
-    if is_pem(text.as_bytes()) {
-        return decode_pem(text.as_bytes());
-    }
-    let text: String = text.split_ascii_whitespace().collect();
-    let decoded = BASE64_STANDARD.decode(text).map_err(|_| UploadError::Encoding)?;
-    if is_pem(&decoded) { decode_pem(&decoded) } else { Ok(decoded) }
+    let bytes = if is_pem(text.as_bytes()) {
+        text.as_bytes().to_vec()
+    } else {
+        let text: String = text.split_ascii_whitespace().collect();
+        BASE64_STANDARD.decode(text).map_err(|_| UploadError::Encoding)?
+    };
+    let der = if is_pem(&bytes) { decode_pem(&bytes)? } else { bytes };
+    if der.len() > AUTHORITY_BYTES_MAX { Err(UploadError::TooLarge) } else { Ok(der) }
 }
 
 fn is_pem(bytes: &[u8]) -> bool {

@@ -46,9 +46,7 @@ pub struct InvalidCollector(#[from] opentelemetry_otlp::ExporterBuildError);
 /// Registers units and descriptions of metrics.
 pub fn describe() {
     describe_counter!(SPANS, Unit::Count, "spans sent to the OpenTelemetry collector");
-    for outcome in ["sent", "lost"] {
-        counter!(SPANS, "result" => outcome).increment(0);
-    }
+    ironhub_net::metrics::start(SPANS, "result", &["sent", "lost"]);
 }
 
 pub(crate) fn provider(

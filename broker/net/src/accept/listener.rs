@@ -6,6 +6,8 @@ use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
+use crate::raw_socket::set_option;
+
 /// How often [`expire_backlog`] counts the waiting clients within their waiting time.
 const BACKLOG_CHECKS: u32 = 20;
 
@@ -41,12 +43,7 @@ pub fn bind(name: &str, flag: &str, addr: SocketAddr) -> anyhow::Result<std::net
 /// count towards the limit of a container. Not for HTTPS: over long distances, uploads would be slow.
 fn limit_unread(listener: &std::net::TcpListener) {
     let bytes: libc::c_int = 256 * 1024;
-    let size = size_of_val(&bytes) as libc::socklen_t;
-    let value = (&raw const bytes).cast();
-    // SAFETY: the option takes an int, and the descriptor is open as long as `listener`.
-    unsafe {
-        libc::setsockopt(listener.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVBUF, value, size)
-    };
+    set_option(listener.as_raw_fd(), libc::SOL_SOCKET, libc::SO_RCVBUF, bytes);
 }
 
 /// Refuses connections from now on, also on copies of the socket. Nobody can accept on it again.

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use ipnet::IpNet;
 
+use crate::proxy::parse_network;
+
 /// IPv4 networks that are not public: IANA's special-purpose registry (RFC 6890), multicast, and the address at which
 /// Azure's virtual machines reach their host.
 const INTERNAL_V4: &[(Ipv4Addr, u32)] = &[
@@ -54,21 +56,19 @@ impl Default for Networks {
 #[error("{0:?} is not an IP address or a network such as 10.0.0.0/8")]
 pub struct InvalidNetwork(String);
 
-/// Parses a network, or a single address.
-fn parse_network(text: &str) -> Result<IpNet, InvalidNetwork> {
-    let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    network.map_err(|_| InvalidNetwork(text.to_owned()))
-}
-
 impl Networks {
     /// Permits public addresses and these networks, such as `10.0.0.0/8`, or single addresses. Skips empty texts.
     pub fn parse<T: AsRef<str>>(
         allowed: impl IntoIterator<Item = T>,
     ) -> Result<Self, InvalidNetwork> {
-        let allowed = allowed.into_iter().filter(|text| !text.as_ref().trim().is_empty());
-        Ok(Self::Public(
-            allowed.map(|text| parse_network(text.as_ref().trim())).collect::<Result<_, _>>()?,
-        ))
+        let mut networks = Vec::new();
+        for text in allowed {
+            let text = text.as_ref().trim();
+            if !text.is_empty() {
+                networks.push(parse_network(text).ok_or_else(|| InvalidNetwork(text.into()))?);
+            }
+        }
+        Ok(Self::Public(networks.into()))
     }
 
     /// Returns whether connections to an address are permitted.
