@@ -1,5 +1,8 @@
 //! Certificates for the tests of this crate: authorities, and certificates that they sign.
 
+use std::fs;
+use std::path::PathBuf;
+
 use ironhub_domain::time::UnixMs;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -16,6 +19,37 @@ pub const DAY_MS: u64 = 86_400_000;
 /// OpenSSL, because rcgen knows version 3 only: `openssl x509 -req -in leaf.csr -CA root.pem -CAkey root.key -days
 /// 36500`.
 pub const VERSION_1: &str = include_str!("test_certificates/version_1.pem");
+
+/// An empty directory for the certificates of a hub. It is deleted on drop.
+pub struct TestDir(pub PathBuf);
+
+impl TestDir {
+    /// `name` must differ between tests.
+    pub fn new(name: &str) -> Self {
+        let dir = std::env::temp_dir().join(format!("ironhub-certs-{name}-{}", std::process::id()));
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir_all(&dir).unwrap();
+        Self(dir)
+    }
+
+    pub fn read(&self, file: &str) -> String {
+        fs::read_to_string(self.join(file)).unwrap()
+    }
+}
+
+impl std::ops::Deref for TestDir {
+    type Target = std::path::Path;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
+}
+
+impl Drop for TestDir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
 
 pub struct TestCertificate {
     pub key: KeyPair,

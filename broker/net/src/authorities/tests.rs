@@ -155,17 +155,14 @@ fn certificates_that_issue_each_other_make_no_paths_to_search() {
 
 #[test]
 fn an_authority_may_issue_certificates_of_version_1() {
-    let [leaf, root]: [CertificateDer<'_>; 2] =
-        CertificateDer::pem_slice_iter(VERSION_1.as_bytes())
-            .collect::<Result<Vec<_>, _>>()
-            .unwrap()
-            .try_into()
-            .unwrap();
+    let chain: Vec<_> =
+        CertificateDer::pem_slice_iter(VERSION_1.as_bytes()).map(Result::unwrap).collect();
+    assert_eq!(chain.len(), 2);
     let at = VERSION_1.find("-----END CERTIFICATE-----\n").unwrap() + 26;
     let root_pem = &VERSION_1[at..];
     let issuer = registered_pem(root_pem);
     let verified = |authorities: &[Authority], now| {
-        verify(authorities, &peer_certificate(&[leaf.clone(), root.clone()]).unwrap(), now)
+        verify(authorities, &peer_certificate(&chain).unwrap(), now)
     };
     assert_eq!(verified(std::slice::from_ref(&issuer), NOW), Ok(issuer.thumbprint.clone()));
     assert!(verified(std::slice::from_ref(&issuer), UnixMs(0)).is_err(), "not valid yet");

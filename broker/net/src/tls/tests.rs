@@ -1,15 +1,14 @@
 mod streams;
 
 use std::io::{IoSlice, Read};
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ironhub_domain::time::UnixMs;
-use rustls::client::{ClientConfig, ResolvesClientCert};
+use rustls::client::{ClientConfig, ResolvesClientCert, WantsClientCert};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{PrivateKeyDer, ServerName, UnixTime};
 use rustls::{
-    CipherSuite, ClientConnection, HandshakeKind, RootCertStore, SignatureScheme,
+    CipherSuite, ClientConnection, ConfigBuilder, HandshakeKind, RootCertStore, SignatureScheme,
     SupportedProtocolVersion, version,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
@@ -18,7 +17,7 @@ use tokio_rustls::TlsConnector;
 use super::*;
 use crate::client_auth::{CLIENT_CHAIN_BYTES_MAX, CLIENT_CHAIN_MAX};
 use crate::test_certificates::{
-    TestCertificate, authority, device, self_signed, sign, sign_version_1,
+    TestCertificate, TestDir, authority, device, self_signed, sign, sign_version_1,
 };
 use crate::{certificates, handshake};
 
@@ -26,18 +25,16 @@ const VERSIONS: [&SupportedProtocolVersion; 2] = [&version::TLS12, &version::TLS
 
 /// A server with certificates in its own directory.
 struct Server {
-    dir: PathBuf,
+    dir: TestDir,
     certificates: Arc<Certificates>,
     config: Arc<ServerConfig>,
 }
 
 impl Server {
     fn new(name: &str) -> Self {
-        let dir = std::env::temp_dir().join(format!("ironhub-tls-{name}-{}", std::process::id()));
-        let _ = fs::remove_dir_all(&dir);
-        fs::create_dir_all(&dir).unwrap();
+        let dir = TestDir::new(&format!("tls-{name}"));
         let now = UnixMs(UnixTime::now().as_secs() * 1000);
-        let created = dir.clone();
+        let created = dir.to_path_buf();
         let source = Box::new(move || certificates::ensure(&created, "localhost", now));
         let certificates = Certificates::open(source, "localhost").unwrap();
         let config = server_config(certificates.clone(), Arc::default(), &[]).unwrap();
@@ -50,16 +47,28 @@ impl Server {
         version: &'static SupportedProtocolVersion,
         resolver: Option<Arc<dyn ResolvesClientCert>>,
     ) -> ClientConfig {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(self.dir.join("ca.pem")).unwrap()).unwrap();
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_protocol_versions(&[version])
-            .unwrap()
-            .with_root_certificates(roots);
+        let config = self.trusting(ring::default_provider(), &[version], 1);
         match resolver {
             Some(resolver) => config.with_client_cert_resolver(resolver),
             None => config.with_no_client_auth(),
         }
+    }
+
+    /// The settings of a client that trusts this number of the server's authorities.
+    fn trusting(
+        &self,
+        provider: CryptoProvider,
+        versions: &[&'static SupportedProtocolVersion],
+        authorities: usize,
+    ) -> ConfigBuilder<ClientConfig, WantsClientCert> {
+        let mut roots = RootCertStore::empty();
+        for root in
+            CertificateDer::pem_file_iter(self.dir.join("ca.pem")).unwrap().take(authorities)
+        {
+            roots.add(root.unwrap()).unwrap();
+        }
+        let config = ClientConfig::builder_with_provider(Arc::new(provider));
+        config.with_protocol_versions(versions).unwrap().with_root_certificates(roots)
     }
 
     /// Connects. Returns the kind of handshake, and the number of certificates that the server received.
@@ -80,12 +89,6 @@ impl Server {
             stream.read_u8().await
         };
         tokio::join!(accepting, connecting).0
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.dir);
     }
 }
 
@@ -180,13 +183,8 @@ async fn what_is_no_certificate_and_endless_chains_are_refused() {
 async fn a_client_may_show_a_certificate_of_version_1() {
     let server = Server::new("version-1");
     let made = sign_version_1("dev1", &self_signed(authority("root")));
-    let own = made.der;
-    let key = PrivateKeyDer::Pkcs8(made.key.serialize_der().into());
-    let key = ring::sign::any_supported_type(&key).unwrap();
-    let shows: Arc<dyn ResolvesClientCert> =
-        Arc::new(Shows(Arc::new(CertifiedKey::new(vec![own], key))));
     for version in VERSIONS {
-        let client = Arc::new(server.client(version, Some(shows.clone())));
+        let client = Arc::new(server.client(version, shows(&[&made], &made)));
         assert_eq!(server.meet(&client).await.unwrap().1, 1, "{version:?}");
     }
 }
@@ -194,10 +192,6 @@ async fn a_client_may_show_a_certificate_of_version_1() {
 #[tokio::test]
 async fn a_client_with_a_single_cipher_suite_finds_a_certificate_for_it() {
     let server = Server::new("suites");
-    let mut roots = RootCertStore::empty();
-    for root in CertificateDer::pem_file_iter(server.dir.join("ca.pem")).unwrap() {
-        roots.add(root.unwrap()).unwrap();
-    }
     for suite in [
         CipherSuite::TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
         CipherSuite::TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384,
@@ -206,14 +200,7 @@ async fn a_client_with_a_single_cipher_suite_finds_a_certificate_for_it() {
     ] {
         let mut provider: CryptoProvider = ring::default_provider();
         provider.cipher_suites.retain(|known| known.suite() == suite);
-        let client = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions();
-        let client = match client {
-            Ok(client) => client,
-            // Each cipher suite belongs to one version of TLS.
-            Err(_) => panic!("no version for {suite:?}"),
-        };
-        let client = client.with_root_certificates(roots.clone()).with_no_client_auth();
+        let client = server.trusting(provider, rustls::DEFAULT_VERSIONS, 2).with_no_client_auth();
         let met = server.meet(&Arc::new(client)).await;
         assert!(met.is_ok(), "{suite:?}: {met:?}");
     }
@@ -326,7 +313,7 @@ fn certificates_are_valid_only_for_their_host_names() {
 #[test]
 fn certificates_are_replaced_when_the_clock_changes() {
     let server = Server::new("clock");
-    let dir = server.dir.clone();
+    let dir = server.dir.to_path_buf();
     let now = UnixTime::now().as_secs() * 1000;
     let clock = Arc::new(AtomicU64::new(now));
     let read = clock.clone();

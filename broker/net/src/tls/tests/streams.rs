@@ -141,13 +141,7 @@ async fn a_client_can_repeat_its_hello_with_another_group() {
     let server = Server::new("retry");
     let mut provider = ring::default_provider();
     provider.kx_groups.insert(0, &UnknownGroup);
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(server.dir.join("ca.pem")).unwrap()).unwrap();
-    let client = ClientConfig::builder_with_provider(Arc::new(provider))
-        .with_protocol_versions(&[&version::TLS13])
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let client = server.trusting(provider, &[&version::TLS13], 1).with_no_client_auth();
     let (_, stream) = connect(&server, client, 1000).await;
     assert_eq!(stream.session().handshake_kind(), Some(HandshakeKind::FullWithHelloRetryRequest));
 }
