@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-use serde_json::{Number, Value, json};
+use serde_json::{Number, Value};
 
 use super::datum::{Datum, to_integer};
 use super::error::QueryError;
@@ -44,7 +44,7 @@ impl Aggregate {
     }
 }
 
-/// Aggregates rows. Partitions can be aggregated separately and then [merged](Self::merge).
+/// Aggregates rows.
 #[derive(Clone, Debug)]
 pub struct Aggregator {
     columns: Vec<Column>,
@@ -120,13 +120,14 @@ impl Aggregator {
             Entry::Occupied(group) => group.into_mut(),
             Entry::Vacant(vacant) => {
                 if count >= QUERY_GROUPS_MAX {
-                    return Err(too_many_groups(&self.group_by));
+                    let cause = format!("too many groups, the maximum is {QUERY_GROUPS_MAX}");
+                    return Err(limit_error(&self.group_by, cause));
                 }
                 let mut values = Vec::with_capacity(self.columns.len());
                 let mut bytes = self.bytes;
                 for column in &self.columns {
                     let value = match &column.value {
-                        ColumnValue::Path(path) => ColumnValue::of(row, path),
+                        ColumnValue::Path(path) => row.value(&path.steps).map(Datum::into_value),
                         ColumnValue::Aggregate(..) => None,
                     };
                     // Each column can be a copy of the whole twin.
@@ -142,35 +143,10 @@ impl Aggregator {
         for (column, total) in self.columns.iter().zip(&mut group.totals) {
             if let ColumnValue::Aggregate(aggregate, path) = &column.value {
                 let value = path.as_ref().and_then(|path| row.value(&path.steps));
-                self.bytes = total.add(*aggregate, value, rows, self.bytes);
+                let before = total.text_bytes();
+                total.add(*aggregate, value, rows);
+                self.bytes = self.bytes.saturating_sub(before) + total.text_bytes();
             }
-        }
-        check_bytes(self.bytes, &self.group_by)
-    }
-
-    /// Adds all rows of another aggregator of the same query. The limits of [`add`](Self::add) apply.
-    pub fn merge(&mut self, other: Self) -> Result<(), QueryError> {
-        self.bytes += other.bytes;
-        for (key, theirs) in other.groups {
-            match self.groups.entry(key) {
-                Entry::Vacant(vacant) => {
-                    vacant.insert(theirs);
-                }
-                Entry::Occupied(ours) => {
-                    let shared = group_bytes(ours.key(), &theirs.values);
-                    self.bytes = self.bytes.saturating_sub(shared);
-                    let ours = ours.into_mut();
-                    let totals = ours.totals.iter_mut().zip(theirs.totals);
-                    for (column, (ours, theirs)) in self.columns.iter().zip(totals) {
-                        if let ColumnValue::Aggregate(aggregate, _) = &column.value {
-                            ours.merge(*aggregate, theirs);
-                        }
-                    }
-                }
-            }
-        }
-        if self.groups.len() > QUERY_GROUPS_MAX {
-            return Err(too_many_groups(&self.group_by));
         }
         check_bytes(self.bytes, &self.group_by)
     }
@@ -186,17 +162,12 @@ fn check_bytes(bytes: usize, group_by: &[Path]) -> Result<(), QueryError> {
     if bytes <= QUERY_GROUP_BYTES_MAX {
         return Ok(());
     }
-    Err(QueryError {
-        position: group_by.first().map_or(1, |path| path.position),
-        cause: format!("the groups are too large, the maximum is {QUERY_GROUP_BYTES_MAX} bytes"),
-    })
+    let cause = format!("the groups are too large, the maximum is {QUERY_GROUP_BYTES_MAX} bytes");
+    Err(limit_error(group_by, cause))
 }
 
-fn too_many_groups(group_by: &[Path]) -> QueryError {
-    QueryError {
-        position: group_by.first().map_or(1, |path| path.position),
-        cause: format!("too many groups, the maximum is {QUERY_GROUPS_MAX}"),
-    }
+fn limit_error(group_by: &[Path], cause: String) -> QueryError {
+    QueryError { position: group_by.first().map_or(1, |path| path.position), cause }
 }
 
 /// Appends a value to the key of a group. The length comes first, so that the key is unambiguous.
@@ -227,29 +198,21 @@ impl Group {
 }
 
 impl Total {
-    /// Adds a value that several rows have. `bytes` is the size of all groups; returns the new size.
-    fn add(
-        &mut self,
-        aggregate: Aggregate,
-        value: Option<Datum<'_>>,
-        rows: u64,
-        bytes: usize,
-    ) -> usize {
+    /// Adds a value that several rows have.
+    fn add(&mut self, aggregate: Aggregate, value: Option<Datum<'_>>, rows: u64) {
         match (aggregate, value) {
             (Aggregate::Count, _) => self.count += rows,
             (Aggregate::Avg | Aggregate::Sum, Some(Datum::Number(number))) => {
-                self.sum(&number, rows);
+                self.sum(&number, rows)
             }
-            (Aggregate::Avg | Aggregate::Sum, _) => {}
-            (Aggregate::Min | Aggregate::Max, Some(value)) => {
-                let before = self.extreme.as_ref().map_or(0, text_bytes);
-                self.take_extreme(aggregate, value);
-                let after = self.extreme.as_ref().map_or(0, text_bytes);
-                return bytes.saturating_sub(before) + after;
-            }
-            (Aggregate::Min | Aggregate::Max, None) => {}
+            (Aggregate::Min, Some(value)) => self.take_extreme(Ordering::Less, value),
+            (Aggregate::Max, Some(value)) => self.take_extreme(Ordering::Greater, value),
+            (Aggregate::Avg | Aggregate::Sum, _) | (Aggregate::Min | Aggregate::Max, None) => {}
         }
-        bytes
+    }
+
+    fn text_bytes(&self) -> usize {
+        self.extreme.as_ref().and_then(Value::as_str).map_or(0, str::len)
     }
 
     fn sum(&mut self, number: &Number, rows: u64) {
@@ -261,14 +224,8 @@ impl Total {
         }
     }
 
-    fn take_extreme(&mut self, aggregate: Aggregate, value: Datum<'_>) {
+    fn take_extreme(&mut self, wanted: Ordering, value: Datum<'_>) {
         let Some(rank) = value.rank() else { return };
-        let wanted = match aggregate {
-            Aggregate::Min => Ordering::Less,
-            Aggregate::Max | Aggregate::Count | Aggregate::Avg | Aggregate::Sum => {
-                Ordering::Greater
-            }
-        };
         let is_better = self.extreme.as_ref().is_none_or(|extreme| {
             let extreme = Datum::from(extreme);
             let by_rank = Some(rank).cmp(&extreme.rank());
@@ -276,18 +233,6 @@ impl Total {
         });
         if is_better {
             self.extreme = Some(value.into_value());
-        }
-    }
-
-    fn merge(&mut self, aggregate: Aggregate, other: Self) {
-        self.count += other.count;
-        self.fractions += other.fractions;
-        match self.integers.checked_add(other.integers) {
-            Some(sum) => self.integers = sum,
-            None => self.fractions += other.integers as f64,
-        }
-        if let Some(extreme) = other.extreme {
-            self.take_extreme(aggregate, extreme.into());
         }
     }
 
@@ -305,75 +250,4 @@ impl Total {
             },
         }
     }
-}
-
-fn text_bytes(value: &Value) -> usize {
-    value.as_str().map_or(0, str::len)
-}
-
-/// Partial results, which a node sends to the node that merges them.
-impl Aggregator {
-    /// The current groups as JSON for [`merge_partial`](Self::merge_partial).
-    pub fn partial(&self) -> Value {
-        self.groups.iter().map(|(key, group)| write_group(key, group)).collect()
-    }
-
-    /// Adds the result of [`partial`](Self::partial) from another node. The limits of [`merge`](Self::merge) apply.
-    /// Fails if the text does not match this query.
-    pub fn merge_partial(&mut self, partial: &Value) -> Result<(), QueryError> {
-        let mut other = Self::new(&self.columns, &self.group_by, self.top);
-        let groups = partial.as_array().ok_or_else(format_error)?;
-        for group in groups {
-            let (key, group) = self.read_group(group).ok_or_else(format_error)?;
-            let texts: usize = group.totals.iter().flat_map(|t| &t.extreme).map(text_bytes).sum();
-            other.bytes += group_bytes(&key, &group.values) + texts;
-            other.groups.insert(key, group);
-        }
-        self.merge(other)
-    }
-
-    fn read_group(&self, group: &Value) -> Option<(String, Group)> {
-        let [key, values, totals] = group.as_array()?.as_slice() else { return None };
-        let values = values.as_array()?.iter().map(read_optional).collect::<Option<Vec<_>>>()?;
-        let totals = totals.as_array()?.iter().map(read_total).collect::<Option<Vec<_>>>()?;
-        let width = self.columns.len();
-        (values.len() == width && totals.len() == width)
-            .then_some((key.as_str()?.to_owned(), Group { values, totals }))
-    }
-}
-
-fn format_error() -> QueryError {
-    QueryError { position: 1, cause: "invalid partial result".to_owned() }
-}
-
-fn write_group(key: &str, group: &Group) -> Value {
-    let values: Value = group.values.iter().map(write_optional).collect();
-    json!([key, values, group.totals.iter().map(write_total).collect::<Value>()])
-}
-
-fn write_total(Total { count, integers, fractions, extreme }: &Total) -> Value {
-    // JSON numbers cannot represent 128-bit integers and infinity.
-    json!([count, integers.to_string(), fractions.to_bits(), write_optional(extreme)])
-}
-
-fn write_optional(value: &Option<Value>) -> Value {
-    value.iter().cloned().collect()
-}
-
-fn read_optional(value: &Value) -> Option<Option<Value>> {
-    match value.as_array()?.as_slice() {
-        [] => Some(None),
-        [value] => Some(Some(value.clone())),
-        _ => None,
-    }
-}
-
-fn read_total(total: &Value) -> Option<Total> {
-    let [count, integers, fractions, extreme] = total.as_array()?.as_slice() else { return None };
-    Some(Total {
-        count: count.as_u64()?,
-        integers: integers.as_str()?.parse().ok()?,
-        fractions: f64::from_bits(fractions.as_u64()?),
-        extreme: read_optional(extreme)?,
-    })
 }

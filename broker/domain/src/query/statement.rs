@@ -1,7 +1,5 @@
 //! Queries and their results.
 
-use serde_json::Value;
-
 use super::aggregate::{Aggregate, Aggregator};
 use super::error::QueryError;
 use super::evaluate::Row;
@@ -136,12 +134,5 @@ impl Query {
             (Select::All, Source::Jobs) => "DeviceJob",
             (Select::Columns(_), _) => "Raw",
         }
-    }
-}
-
-impl ColumnValue {
-    /// The value in the first row of a group.
-    pub(super) fn of(row: &dyn Row, path: &Path) -> Option<Value> {
-        row.value(&path.steps).map(|datum| datum.into_value())
     }
 }

@@ -25,32 +25,9 @@ fn result(query: &Query, rows: &[Document]) -> Value {
     aggregator.finish().into_iter().map(Value::Object).collect()
 }
 
-/// Checks the result. Aggregates all rows together, and in parts that are merged.
 #[track_caller]
 fn check(text: &str, expected: Value) {
-    let query = query(text);
-    let rows = rows();
-    assert_eq!(result(&query, &rows), expected, "{text}");
-    let mut merged = query.aggregator().unwrap();
-    for row in &rows {
-        let mut part = query.aggregator().unwrap();
-        if query.is_met(row) {
-            part.add(row).unwrap();
-        }
-        merged.merge(part).unwrap();
-    }
-    let (one, other) = rows.split_at(2);
-    let mut remote = query.aggregator().unwrap();
-    for rows in [one, other] {
-        let mut part = query.aggregator().unwrap();
-        rows.iter().filter(|row| query.is_met(*row)).for_each(|row| part.add(row).unwrap());
-        let sent = part.partial().to_string();
-        remote.merge_partial(&serde_json::from_str(&sent).unwrap()).unwrap();
-    }
-    for (merged, how) in [(merged, "merged"), (remote, "merged from elsewhere")] {
-        let merged: Value = merged.finish().into_iter().map(Value::Object).collect();
-        assert_eq!(merged, expected, "{text}, {how}");
-    }
+    assert_eq!(result(&query(text), &rows()), expected, "{text}");
 }
 
 #[test]
@@ -125,10 +102,7 @@ fn number_and_size_of_groups_are_limited() {
         aggregator.add(&row(a)).unwrap();
     }
     aggregator.add(&row(5)).expect("no new group");
-    let mut other = many.aggregator().unwrap();
-    other.add(&row(QUERY_GROUPS_MAX)).unwrap();
     let expected = "at character 38: too many groups, the maximum is 10000";
-    assert_eq!(aggregator.clone().merge(other).unwrap_err().to_string(), expected);
     assert_eq!(aggregator.add(&row(QUERY_GROUPS_MAX)).unwrap_err().to_string(), expected);
 
     for text in [
@@ -143,17 +117,5 @@ fn number_and_size_of_groups_are_limited() {
         });
         let cause = outcome.unwrap_err().cause;
         assert_eq!(cause, "the groups are too large, the maximum is 16777216 bytes", "{text}");
-    }
-}
-
-#[test]
-fn partial_result_of_another_query_is_refused() {
-    let one = query("SELECT COUNT() FROM devices").aggregator().unwrap();
-    let mut two = query("SELECT COUNT(), SUM(tags.a) FROM devices").aggregator().unwrap();
-    for partial in
-        [one.partial(), json!({}), json!([1]), json!([["", [], []]]), json!([["", [[]], [1]]])]
-    {
-        let error = two.merge_partial(&partial).unwrap_err();
-        assert_eq!(error.cause, "invalid partial result", "{partial}");
     }
 }
