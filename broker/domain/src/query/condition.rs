@@ -75,27 +75,19 @@ impl Target {
     /// Parses the `queryCondition` of a job. An empty text and `*` match all devices (service-protocols.md 2.9). The
     /// condition can also be for modules: `FROM devices.modules WHERE ...`.
     pub fn of_job(text: &str) -> Result<Self, QueryError> {
-        match text.trim() {
-            "" | "*" => Ok(Self::All(Source::Devices)),
-            _ => Self::parse(text),
+        if matches!(text.trim(), "" | "*") {
+            return Ok(Self::All(Source::Devices));
         }
+        Ok(match parse::target(text)? {
+            (source, Some(expression)) => Self::Where(source, Condition { expression }),
+            (source, None) => Self::All(source),
+        })
     }
 
     /// Parses the `targetCondition` of a configuration. Like [`of_job`](Self::of_job), but an empty text matches
     /// nothing (service-protocols.md 2.11).
     pub fn of_configuration(text: &str) -> Result<Self, QueryError> {
-        match text.trim() {
-            "" => Ok(Self::Nothing),
-            "*" => Ok(Self::All(Source::Devices)),
-            _ => Self::parse(text),
-        }
-    }
-
-    fn parse(text: &str) -> Result<Self, QueryError> {
-        Ok(match parse::target(text)? {
-            (source, Some(expression)) => Self::Where(source, Condition { expression }),
-            (source, None) => Self::All(source),
-        })
+        if text.trim().is_empty() { Ok(Self::Nothing) } else { Self::of_job(text) }
     }
 
     /// Whether a row is a target. The row must be of the right source.

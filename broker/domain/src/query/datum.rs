@@ -139,13 +139,8 @@ impl From<Value> for Datum<'_> {
 pub(super) fn to_integer(number: &Number) -> Option<i128> {
     /// Larger than all 64-bit integers, and smaller than the largest 128-bit integer.
     const MAX: f64 = 1e30;
-    if let Some(whole) = number.as_i64() {
-        return Some(whole.into());
-    }
-    if let Some(whole) = number.as_u64() {
-        return Some(whole.into());
-    }
-    number.as_f64().filter(|f| f.fract() == 0.0 && f.abs() < MAX).map(|f| f as i128)
+    let from_double = || number.as_f64().filter(|f| f.fract() == 0.0 && f.abs() < MAX);
+    number.as_i128().or_else(|| from_double().map(|f| f as i128))
 }
 
 /// Compares integers and floating point numbers by value.

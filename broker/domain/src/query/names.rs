@@ -59,17 +59,16 @@ pub(super) fn resolve(path: &mut Path, dialect: Dialect) -> Result<(), String> {
             if path.root() == Some("$twin") {
                 resolve_twin(&mut path.steps[1..]);
             }
-            Ok(())
         }
         Dialect::Rows(source) => {
             remove_prefix(&mut path.steps, source);
             match source {
                 Source::Devices | Source::Modules => resolve_twin(&mut path.steps),
-                Source::Jobs => return resolve_job(&mut path.steps),
+                Source::Jobs => resolve_job(&mut path.steps)?,
             }
-            Ok(())
         }
     }
+    Ok(())
 }
 
 fn resolve_twin(steps: &mut [Step]) {

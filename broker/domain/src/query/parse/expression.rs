@@ -118,20 +118,11 @@ impl Parser {
                 let zero = Expression::Constant(Some(0.into()));
                 Ok(Expression::Arithmetic(Box::new(zero), vec![(operator, signed)]))
             }
-            Kind::Symbol("[") => {
-                let array = self.array()?;
-                // JSON arrays cannot contain undefined values, so they become null.
-                let array = array.into_iter().map(Option::unwrap_or_default).collect();
-                Ok(Expression::Constant(Some(Value::Array(array))))
+            Kind::Symbol("[") => self.array_value().map(Expression::Constant),
+            Kind::Name(name) if parse_keyword(name).is_none() => self.path_or_call(),
+            Kind::Name(_) | Kind::Text(_) | Kind::Number(_) => {
+                self.constant().map(Expression::Constant)
             }
-            Kind::Name(name) => match parse_keyword(name) {
-                Some(constant) => {
-                    self.advance();
-                    Ok(Expression::Constant(constant))
-                }
-                None => self.path_or_call(),
-            },
-            Kind::Text(_) | Kind::Number(_) => self.constant().map(Expression::Constant),
             Kind::Member(_) | Kind::Symbol(_) | Kind::End => {
                 Err(self.unexpected_token("an expression"))
             }
@@ -141,36 +132,27 @@ impl Parser {
     /// The elements of an array constant; `None` means undefined.
     fn array(&mut self) -> Result<Vec<Option<Value>>, QueryError> {
         self.expect_symbol("[")?;
-        let mut elements = Vec::new();
         if self.take_symbol("]") {
-            return Ok(elements);
+            return Ok(Vec::new());
         }
-        loop {
-            if elements.len() >= QUERY_ARRAY_MAX {
-                return Err(self
-                    .error(format!("too many array elements, the maximum is {QUERY_ARRAY_MAX}")));
-            }
-            elements.push(self.constant()?);
-            if !self.take_symbol(",") {
-                self.expect_symbol("]")?;
-                return Ok(elements);
-            }
-        }
+        let elements = self.list("array elements", QUERY_ARRAY_MAX, Self::constant)?;
+        self.expect_symbol("]")?;
+        Ok(elements)
+    }
+
+    fn array_value(&mut self) -> Result<Option<Value>, QueryError> {
+        // JSON arrays cannot contain undefined values, so they become null.
+        Ok(Some(self.array()?.into_iter().map(Option::unwrap_or_default).collect()))
     }
 
     fn constant(&mut self) -> Result<Option<Value>, QueryError> {
         let constant = match self.kind() {
             Kind::Text(text) => Some(Value::String(text.clone())),
             Kind::Number(number) => Some(Value::Number(number.clone())),
-            Kind::Name(name) => match parse_keyword(name) {
-                Some(constant) => constant,
-                None => return Err(self.unexpected_token("a constant")),
-            },
-            Kind::Symbol("[") => {
-                let array = self.descend(Self::array)?;
-                let array = array.into_iter().map(Option::unwrap_or_default).collect();
-                return Ok(Some(Value::Array(array)));
+            Kind::Name(name) => {
+                parse_keyword(name).ok_or_else(|| self.unexpected_token("a constant"))?
             }
+            Kind::Symbol("[") => return self.descend(Self::array_value),
             Kind::Symbol("-") => {
                 self.advance();
                 let negative = match self.kind() {
@@ -192,12 +174,10 @@ impl Parser {
 
     fn path_or_call(&mut self) -> ParseResult {
         let Kind::Name(name) = self.kind() else { return Err(self.unexpected_token("a name")) };
-        let is_call =
-            self.tokens.get(self.next + 1).is_some_and(|token| token.kind == Kind::Symbol("("));
         if self.is_reserved(name) {
             return Err(self.unexpected_token("an expression"));
         }
-        if !is_call {
+        if !self.is_call() {
             return self.path().map(Expression::Path);
         }
         let name = name.to_ascii_uppercase();
@@ -240,15 +220,8 @@ impl Parser {
         };
         self.advance();
         loop {
-            if self.take_symbol(".") {
-                let Kind::Member(name) = self.kind() else {
-                    return Err(self.unexpected_token("a name after '.'"));
-                };
-                steps.push(Step::Name(name.clone()));
-                self.advance();
-            } else if let Kind::Member(name) = self.kind() {
-                steps.push(Step::Name(name.clone()));
-                self.advance();
+            if self.take_symbol(".") || matches!(self.kind(), Kind::Member(_)) {
+                steps.push(Step::Name(self.member()?));
             } else if self.take_symbol("[") {
                 steps.push(self.index()?);
                 self.advance();
@@ -262,6 +235,15 @@ impl Parser {
             names::resolve(&mut path, dialect).map_err(|cause| QueryError { position, cause })?;
         }
         Ok(path)
+    }
+
+    /// The name after a dot, or in double brackets.
+    pub(super) fn member(&mut self) -> Result<String, QueryError> {
+        let Kind::Member(name) = self.kind().clone() else {
+            return Err(self.unexpected_token("a name after '.'"));
+        };
+        self.advance();
+        Ok(name)
     }
 
     /// An index in brackets: a number, or a name in quotes.

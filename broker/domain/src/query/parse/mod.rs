@@ -17,8 +17,7 @@ const STATEMENT_WORDS: [&str; 7] = ["SELECT", "FROM", "WHERE", "GROUP", "BY", "A
 
 pub(super) fn query(text: &str) -> Result<Query, QueryError> {
     // The source follows the columns. Their paths are resolved when it is known.
-    let mut parser = Parser::new(text, None)?;
-    parser.statement()
+    Parser::new(text, None)?.statement()
 }
 
 pub(super) fn condition(text: &str, dialect: Dialect) -> Result<Expression, QueryError> {
@@ -37,10 +36,7 @@ pub(super) fn target(text: &str) -> Result<(Source, Option<Expression>), QueryEr
         let position = parser.position();
         source = parser.source()?;
         if source == Source::Jobs {
-            return Err(QueryError {
-                position,
-                cause: "devices.jobs cannot contain targets".to_owned(),
-            });
+            return refuse(position, "devices.jobs cannot contain targets");
         }
         if *parser.kind() == Kind::End {
             return Ok((source, None));
@@ -51,6 +47,10 @@ pub(super) fn target(text: &str) -> Result<(Source, Option<Expression>), QueryEr
     let expression = parser.expression()?;
     parser.end("the end of the condition")?;
     Ok((source, Some(expression)))
+}
+
+fn refuse<T>(position: usize, cause: impl Into<String>) -> Result<T, QueryError> {
+    Err(QueryError { position, cause: cause.into() })
 }
 
 struct Parser {
@@ -65,10 +65,8 @@ impl Parser {
         // Checks the number of bytes first, because counting the characters of a very long text is slow.
         let too_long = text.len() > 4 * QUERY_CHARS_MAX || text.chars().count() > QUERY_CHARS_MAX;
         if too_long {
-            return Err(QueryError {
-                position: QUERY_CHARS_MAX + 1,
-                cause: format!("text too long, the maximum is {QUERY_CHARS_MAX} characters"),
-            });
+            let cause = format!("text too long, the maximum is {QUERY_CHARS_MAX} characters");
+            return refuse(QUERY_CHARS_MAX + 1, cause);
         }
         let tokens = tokens(text, dialect == Some(Dialect::Routing))?;
         Ok(Self { tokens, next: 0, depth: 0, dialect })
@@ -122,6 +120,11 @@ impl Parser {
         }
     }
 
+    /// Whether a parenthesis follows the next token.
+    fn is_call(&self) -> bool {
+        self.tokens.get(self.next + 1).is_some_and(|token| token.kind == Kind::Symbol("("))
+    }
+
     fn is_word(&self, word: &str) -> bool {
         matches!(self.kind(), Kind::Name(name) if name.eq_ignore_ascii_case(word))
     }
@@ -137,12 +140,7 @@ impl Parser {
     }
 
     fn end(&self, what: &str) -> Result<(), QueryError> {
-        match self.kind() {
-            Kind::End => Ok(()),
-            Kind::Name(_) | Kind::Member(_) | Kind::Text(_) | Kind::Number(_) | Kind::Symbol(_) => {
-                Err(self.unexpected_token(what))
-            }
-        }
+        if *self.kind() == Kind::End { Ok(()) } else { Err(self.unexpected_token(what)) }
     }
 
     /// Whether a word cannot be the first name of a path.
@@ -150,6 +148,23 @@ impl Parser {
         let is_routing = self.dialect == Some(Dialect::Routing);
         let statement_words: &[&str] = if is_routing { &[] } else { &STATEMENT_WORDS };
         EXPRESSION_WORDS.iter().chain(statement_words).any(|word| word.eq_ignore_ascii_case(name))
+    }
+
+    /// One to `max` items, separated by commas. `what` names them in the error.
+    fn list<T>(
+        &mut self,
+        what: &str,
+        max: usize,
+        item: fn(&mut Self) -> Result<T, QueryError>,
+    ) -> Result<Vec<T>, QueryError> {
+        let mut items = vec![item(self)?];
+        while self.take_symbol(",") {
+            if items.len() >= max {
+                return Err(self.error(format!("too many {what}, the maximum is {max}")));
+            }
+            items.push(item(self)?);
+        }
+        Ok(items)
     }
 
     /// Parses an expression one level deeper.

@@ -1,6 +1,6 @@
 //! Parses SELECT, FROM, WHERE and GROUP BY, and checks them together.
 
-use super::Parser;
+use super::{Parser, refuse};
 use crate::limits::{QUERY_COLUMNS_MAX, QUERY_GROUP_PATHS_MAX};
 use crate::query::error::QueryError;
 use crate::query::expression::Path;
@@ -63,32 +63,20 @@ impl Parser {
     }
 
     fn parsed_columns(&mut self) -> Result<Vec<ParsedColumn>, QueryError> {
-        let mut columns = Vec::new();
-        loop {
-            if columns.len() >= QUERY_COLUMNS_MAX {
-                return Err(
-                    self.error(format!("too many columns, the maximum is {QUERY_COLUMNS_MAX}"))
-                );
-            }
-            let position = self.position();
-            let value = self.column_value()?;
-            let alias = if self.take_word("AS") { Some(self.alias()?) } else { None };
-            columns.push(ParsedColumn { alias, value, position });
-            if !self.take_symbol(",") {
-                return Ok(columns);
-            }
-        }
+        self.list("columns", QUERY_COLUMNS_MAX, |parser| {
+            let position = parser.position();
+            let value = parser.column_value()?;
+            let alias = if parser.take_word("AS") { Some(parser.alias()?) } else { None };
+            Ok(ParsedColumn { alias, value, position })
+        })
     }
 
     fn column_value(&mut self) -> Result<ColumnValue, QueryError> {
-        let is_call =
-            self.tokens.get(self.next + 1).is_some_and(|token| token.kind == Kind::Symbol("("));
         let name = match self.kind() {
-            Kind::Name(name) if is_call => name,
-            Kind::Name(name) if self.is_reserved(name) => {
-                return Err(self.unexpected_token("a column"));
+            Kind::Name(name) if self.is_call() => name,
+            Kind::Name(name) if !self.is_reserved(name) => {
+                return self.path().map(ColumnValue::Path);
             }
-            Kind::Name(_) => return self.path().map(ColumnValue::Path),
             _ => return Err(self.unexpected_token("a column")),
         };
         let Some(aggregate) = Aggregate::find(name) else {
@@ -106,11 +94,8 @@ impl Parser {
     }
 
     fn alias(&mut self) -> Result<String, QueryError> {
-        let alias = match self.kind() {
-            Kind::Name(name) | Kind::Member(name) => name.clone(),
-            Kind::Text(_) | Kind::Number(_) | Kind::Symbol(_) | Kind::End => {
-                return Err(self.unexpected_token("a name for the column"));
-            }
+        let (Kind::Name(alias) | Kind::Member(alias)) = self.kind().clone() else {
+            return Err(self.unexpected_token("a name for the column"));
         };
         self.advance();
         Ok(alias)
@@ -124,12 +109,8 @@ impl Parser {
         let mut name = first.clone();
         self.advance();
         while self.take_symbol(".") {
-            let Kind::Member(next) = self.kind() else {
-                return Err(self.unexpected_token("a name after '.'"));
-            };
             name.push('.');
-            name.push_str(next);
-            self.advance();
+            name.push_str(&self.member()?);
         }
         match Source::parse(&name) {
             Some(source) => Ok(source),
@@ -141,23 +122,8 @@ impl Parser {
 
     fn group_by(&mut self) -> Result<Vec<Path>, QueryError> {
         self.expect_word("BY")?;
-        let mut paths = Vec::new();
-        loop {
-            if paths.len() >= QUERY_GROUP_PATHS_MAX {
-                return Err(self.error(format!(
-                    "too many paths in GROUP BY, the maximum is {QUERY_GROUP_PATHS_MAX}"
-                )));
-            }
-            paths.push(self.path()?);
-            if !self.take_symbol(",") {
-                return Ok(paths);
-            }
-        }
+        self.list("paths in GROUP BY", QUERY_GROUP_PATHS_MAX, Self::path)
     }
-}
-
-fn refuse<T>(position: usize, cause: impl Into<String>) -> Result<T, QueryError> {
-    Err(QueryError { position, cause: cause.into() })
 }
 
 /// The columns with their names and canonical paths. In a query with aggregates or groups, GROUP BY must contain all
