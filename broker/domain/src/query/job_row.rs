@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::datum::Datum;
 use super::evaluate::Row;
 use super::expression::Step;
-use super::walk::walk;
+use super::walk::walk_owned;
 use crate::job::DeviceJob;
 use crate::method::MethodAnswer;
 use crate::time::UnixMs;
@@ -25,15 +25,7 @@ impl Row for DeviceJob {
             ("createdDateTimeUtc", []) => Some(time_datum(self.created)),
             ("lastUpdatedDateTimeUtc", []) => Some(time_datum(self.updated)),
             ("outcome", rest) => outcome(self.outcome.as_ref()?, rest),
-            ("error", []) => {
-                let error = self.error.as_ref()?;
-                Some(json!({ "code": error.code, "description": error.description }).into())
-            }
-            ("error", [Step::Name(name)]) => match name.as_str() {
-                "code" => self.error.as_ref().map(|error| Datum::text(&error.code)),
-                "description" => self.error.as_ref().map(|error| Datum::text(&error.description)),
-                _ => None,
-            },
+            ("error", rest) => walk_owned(json!(self.error.as_ref()?), rest),
             _ => None,
         }
     }
@@ -48,9 +40,7 @@ fn outcome<'a>(answer: &MethodAnswer, path: &[Step]) -> Option<Datum<'a>> {
         _ if !first.is_name("deviceMethodResponse") => None,
         [] => Some(response_json(answer).into()),
         [name] if name.is_name("status") => Some(Datum::Number(answer.status.into())),
-        [name, rest @ ..] if name.is_name("payload") => {
-            walk(&parse_payload(answer), rest).cloned().map(Datum::from)
-        }
+        [name, rest @ ..] if name.is_name("payload") => walk_owned(parse_payload(answer), rest),
         _ => None,
     }
 }

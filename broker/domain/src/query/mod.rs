@@ -36,4 +36,4 @@ pub use names::Dialect;
 pub use plan::{IndexKey, Plan};
 pub use statement::{Column, ColumnValue, Query, Select, Source};
 pub use twin_row::TwinRow;
-pub use walk::{walk, walk_members};
+pub use walk::walk_members;

@@ -179,12 +179,7 @@ impl TwinRow<'_> {
 
 fn section_value<'a>(section: &'a Section, path: &[Step]) -> Option<Datum<'a>> {
     match path {
-        [] => {
-            let mut whole = section.values.clone();
-            whole.insert("$version".into(), section.version.into());
-            whole.insert("$metadata".into(), section.metadata.to_json().into());
-            Some(Value::Object(whole).into())
-        }
+        [] => Some(Value::Object(section.service_view()).into()),
         [Step::Name(name)] if name == "$version" => Some(Datum::Number(section.version.into())),
         [Step::Name(name), rest @ ..] if name == "$metadata" => {
             metadata_value(&section.metadata, rest)

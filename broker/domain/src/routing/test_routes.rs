@@ -14,7 +14,7 @@ use super::view::MessageView;
 use crate::HubError;
 use crate::event::{AppProperty, D2cMessage, MessageSource};
 use crate::json::ValueFields;
-use crate::query::{Condition, Datum, Dialect, QueryError, Row, Step, walk};
+use crate::query::{Condition, Datum, Dialect, QueryError};
 use crate::time::UnixMs;
 
 /// A test of all routes with a message and a twin.
@@ -22,7 +22,7 @@ use crate::time::UnixMs;
 pub struct TestAllRoutes {
     source: MessageSource,
     message: D2cMessage,
-    twin: JsonTwin,
+    twin: Value,
 }
 
 /// A test of a single route, which does not have to exist in the hub.
@@ -30,16 +30,6 @@ pub struct TestAllRoutes {
 pub struct TestRoute {
     route: Route,
     trial: TestAllRoutes,
-}
-
-/// A twin as JSON.
-#[derive(Debug)]
-struct JsonTwin(Value);
-
-impl Row for JsonTwin {
-    fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
-        walk(&self.0, path).map(Datum::from)
-    }
 }
 
 impl TestAllRoutes {
@@ -64,7 +54,7 @@ impl TestAllRoutes {
             None => D2cMessage::default(),
         };
         let twin = fields.object("twin")?.cloned().unwrap_or_default();
-        Ok(Self { source, message, twin: JsonTwin(Value::Object(twin)) })
+        Ok(Self { source, message, twin: twin.into() })
     }
 
     /// The response: the enabled routes that match the message, or the fallback route.

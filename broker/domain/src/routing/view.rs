@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::body;
 use crate::event::{D2cMessage, Origin};
-use crate::query::{Datum, Row, Step, walk};
+use crate::query::{Datum, Row, Step};
 use crate::time::UnixMs;
 
 /// A message with its sender. The body is parsed when the first condition needs it.
@@ -43,7 +43,7 @@ impl<'a> MessageView<'a> {
     fn body(&self, path: &[Step]) -> Option<Datum<'_>> {
         // According to Azure's documentation, the whole body is undefined, and so are elements if the body is an array.
         let [Step::Name(_), ..] = path else { return None };
-        walk(self.json_body()?, path).map(Datum::from)
+        self.json_body()?.value(path)
     }
 
     /// The body, if conditions can read it.

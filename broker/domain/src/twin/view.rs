@@ -22,9 +22,7 @@ impl Twin {
     pub fn service_view(&self) -> Object {
         let mut properties = Object::new();
         for (name, section) in [("desired", &self.desired), ("reported", &self.reported)] {
-            let mut values = with_version(&section.values, section.version);
-            values.insert("$metadata".into(), section.metadata.to_json().into());
-            properties.insert(name.into(), values.into());
+            properties.insert(name.into(), section.service_view().into());
         }
         let mut view = Object::new();
         view.insert("etag".into(), self.etag().into());
@@ -45,6 +43,13 @@ impl Twin {
 }
 
 impl Section {
+    /// The properties with `$version` and `$metadata`.
+    pub(crate) fn service_view(&self) -> Object {
+        let mut values = with_version(&self.values, self.version);
+        values.insert("$metadata".into(), self.metadata.to_json().into());
+        values
+    }
+
     /// The notification with the whole section.
     pub(super) fn notice(&self) -> DesiredNotice {
         DesiredNotice::new(&self.values, self.version)

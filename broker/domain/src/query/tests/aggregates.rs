@@ -5,7 +5,7 @@ use serde_json::json;
 use super::*;
 use crate::limits::QUERY_GROUPS_MAX;
 
-fn rows() -> Vec<Document> {
+fn rows() -> Vec<Value> {
     [
         r#"{"status": "enabled", "tags": {"a": 1, "s": "x"}}"#,
         r#"{"status": "enabled", "tags": {"a": 1.0, "s": "z", "v": 10}}"#,
@@ -17,7 +17,7 @@ fn rows() -> Vec<Document> {
     .into()
 }
 
-fn result(query: &Query, rows: &[Document]) -> Value {
+fn result(query: &Query, rows: &[Value]) -> Value {
     let mut aggregator = query.aggregator().unwrap();
     for row in rows.iter().filter(|row| query.is_met(*row)) {
         aggregator.add(row).unwrap();
@@ -96,7 +96,7 @@ fn query_for_rows_has_no_aggregator() {
 #[test]
 fn number_and_size_of_groups_are_limited() {
     let many = query("SELECT COUNT() FROM devices GROUP BY tags.a");
-    let row = |a: usize| Document(json!({"tags": {"a": a}}));
+    let row = |a: usize| json!({"tags": {"a": a}});
     let mut aggregator = many.aggregator().unwrap();
     for a in 0..QUERY_GROUPS_MAX {
         aggregator.add(&row(a)).unwrap();
@@ -112,8 +112,7 @@ fn number_and_size_of_groups_are_limited() {
         let query = query(text);
         let mut aggregator = query.aggregator().unwrap();
         let outcome = (0..QUERY_GROUPS_MAX).try_for_each(|a| {
-            aggregator
-                .add(&Document(json!({"tags": {"a": a, "long": format!("{a:08}").repeat(500)}})))
+            aggregator.add(&json!({"tags": {"a": a, "long": format!("{a:08}").repeat(500)}}))
         });
         let cause = outcome.unwrap_err().cause;
         assert_eq!(cause, "the groups are too large, the maximum is 16777216 bytes", "{text}");

@@ -8,17 +8,19 @@ const ROW: &str = r#"{
              "l": [1, {"m": "deep"}, "s"], "big": 9007199254740993, "neg": -3, "A": "other"}
 }"#;
 
-/// Checks the value of an expression. Only `true` meets a condition.
+/// Checks the values of expressions. Only `true` meets a condition.
 #[track_caller]
-fn check(text: &str, expected: &str) {
+fn check(cases: &[(&str, &str)]) {
     let row = document(ROW);
-    assert_eq!(value_of(text, &row), expected, "{text}");
-    assert_eq!(condition(text).is_met(&row), expected == "true", "{text}");
+    for &(text, expected) in cases {
+        assert_eq!(value_of(text, &row), expected, "{text}");
+        assert_eq!(condition(text).is_met(&row), expected == "true", "{text}");
+    }
 }
 
 #[test]
 fn only_true_meets_a_condition() {
-    for (text, expected) in [
+    check(&[
         ("true", "true"),
         ("false", "false"),
         ("null", "null"),
@@ -31,14 +33,12 @@ fn only_true_meets_a_condition() {
         ("tags.b", "\"x\""),
         ("tags.o", r#"{"p":1}"#),
         ("tags.none", "undefined"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn numbers_and_strings_are_compared() {
-    for (text, expected) in [
+    check(&[
         ("tags.a = 1", "true"),
         ("tags.a = 1.0", "true"),
         ("tags.a = 0x1", "true"),
@@ -64,14 +64,12 @@ fn numbers_and_strings_are_compared() {
         ("tags.n = null", "true"),
         ("tags.n != null", "false"),
         ("tags.c = true", "true"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn values_of_different_types_are_not_equal() {
-    for (text, expected) in [
+    check(&[
         ("tags.a = '1'", "false"),
         ("tags.a != '1'", "true"),
         ("tags.a < '2'", "undefined"),
@@ -80,14 +78,12 @@ fn values_of_different_types_are_not_equal() {
         ("tags.n < 1", "undefined"),
         ("tags.c = 1", "false"),
         ("tags.c > 0", "undefined"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn undefined_values_and_objects_cannot_be_compared() {
-    for (text, expected) in [
+    check(&[
         ("tags.none = 1", "undefined"),
         ("tags.none != 1", "undefined"),
         ("tags.none = tags.none", "undefined"),
@@ -98,14 +94,12 @@ fn undefined_values_and_objects_cannot_be_compared() {
         ("tags.none IN [1]", "undefined"),
         ("tags.none NIN [1]", "undefined"),
         ("tags.o IN [1]", "undefined"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn in_and_nin_search_an_equal_element() {
-    for (text, expected) in [
+    check(&[
         ("tags.b IN ['w', 'x']", "true"),
         ("tags.b IN ['w', 'X']", "false"),
         ("tags.b NIN ['w']", "true"),
@@ -117,14 +111,12 @@ fn in_and_nin_search_an_equal_element() {
         ("tags.a IN [undefined, 1]", "true"),
         ("tags.a + 1 IN [2]", "true"),
         ("NOT tags.a IN [2]", "true"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn logic_supports_undefined_values() {
-    for (text, expected) in [
+    check(&[
         ("true AND true", "true"),
         ("true AND false", "false"),
         ("tags.none AND false", "false"),
@@ -141,14 +133,12 @@ fn logic_supports_undefined_values() {
         ("'x' OR true", "true"),
         ("tags.none = 1 OR tags.a = 1", "true"),
         ("NOT tags.none = 1", "undefined"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn arithmetic_is_exact_for_integers() {
-    for (text, expected) in [
+    check(&[
         ("1 + 2 * 3", "7"),
         ("7 - 2 - 1", "4"),
         ("7 / 2", "3.5"),
@@ -167,14 +157,12 @@ fn arithmetic_is_exact_for_integers() {
         ("tags.b + 1", "undefined"),
         ("tags.none + 1", "undefined"),
         ("tags.a + tags.f = 3.5", "true"),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn paths_find_members_and_elements() {
-    for (text, expected) in [
+    check(&[
         ("tags.o.p", "1"),
         ("tags.o.p.q", "undefined"),
         ("tags.l[0]", "1"),
@@ -186,9 +174,7 @@ fn paths_find_members_and_elements() {
         ("tags.[[b]]", "\"x\""),
         ("property.reported.x", "undefined"),
         ("DEVICEID", "\"d1\""),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn string_functions() {
 #[test]
 fn concat_has_a_maximum_length() {
     let half = "x".repeat(crate::limits::QUERY_TEXT_BYTES_MAX / 2);
-    let row = Document(serde_json::json!({ "tags": { "half": half } }));
+    let row = serde_json::json!({ "tags": { "half": half } });
     assert_eq!(value_of("LENGTH(CONCAT(tags.half, tags.half))", &row), "262144");
     assert_eq!(value_of("LENGTH(CONCAT(tags.half, tags.half, 'x'))", &row), "undefined");
 }

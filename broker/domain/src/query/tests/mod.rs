@@ -13,17 +13,8 @@ use serde_json::Value;
 
 use super::*;
 
-/// A row that is a JSON document.
-struct Document(Value);
-
-impl Row for Document {
-    fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
-        walk(&self.0, path).map(Datum::from)
-    }
-}
-
-fn document(json: &str) -> Document {
-    Document(serde_json::from_str(json).unwrap_or_else(|error| panic!("{json}: {error}")))
+fn document(json: &str) -> Value {
+    serde_json::from_str(json).unwrap_or_else(|error| panic!("{json}: {error}"))
 }
 
 #[track_caller]
@@ -39,7 +30,7 @@ fn condition(text: &str) -> Condition {
 
 /// The value of an expression for a row, as JSON or `undefined`.
 #[track_caller]
-fn value_of(text: &str, row: &Document) -> String {
+fn value_of(text: &str, row: &Value) -> String {
     let condition = condition(text);
     match condition.expression().evaluate(row) {
         Some(datum) => datum.into_value().to_string(),

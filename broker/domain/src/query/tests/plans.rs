@@ -174,7 +174,6 @@ proptest! {
         let row = json!({ "deviceId": id, "status": status, "connectionState": state, "tags": { "floor": floor } });
         let query = query(&format!("SELECT * FROM devices WHERE {text}"));
         let plan = query.plan(&indexed());
-        let row = Document(row);
-        prop_assert!(!query.is_met(&row) || is_inside(&plan, &row.0), "{} {:?} {}", text, plan, row.0);
+        prop_assert!(!query.is_met(&row) || is_inside(&plan, &row), "{} {:?} {}", text, plan, row);
     }
 }

@@ -14,7 +14,7 @@ fn check_on(message: &D2cMessage, text: &str, expected: bool) {
 }
 
 #[track_caller]
-fn check(text: &str, expected: bool) {
+fn check(cases: &[(&str, bool)]) {
     let mut message = message(&[
         ("processingPath", "hot"),
         ("severity", "2"),
@@ -26,7 +26,9 @@ fn check(text: &str, expected: bool) {
         ("Twice", "2"),
     ]);
     message.properties.push(AppProperty { name: "null".into(), value: None });
-    check_on(&message, text, expected);
+    for &(text, expected) in cases {
+        check_on(&message, text, expected);
+    }
 }
 
 #[test]
@@ -45,15 +47,14 @@ fn examples_of_azures_documentation_are_met() {
         "is_defined($body.Weather.Temperature)",
         "as_number(severity) <= 2",
     ] {
-        check(text, true);
+        check(&[(text, true)]);
     }
-    check("$body[0] = 'Feb'", false);
-    check("processingPath = 'alert'", false);
+    check(&[("$body[0] = 'Feb'", false), ("processingPath = 'alert'", false)]);
 }
 
 #[test]
 fn application_properties_are_strings_with_case_insensitive_names() {
-    for (text, expected) in [
+    check(&[
         ("PROCESSINGPATH = 'hot'", true),
         ("processingPath = 'HOT'", false),
         ("severity = '2'", true),
@@ -67,14 +68,12 @@ fn application_properties_are_strings_with_case_insensitive_names() {
         ("NOT none = 'x'", false),
         ("severity[0] = '2'", false),
         ("messageId = 'm1'", false),
-    ] {
-        check(text, expected);
-    }
+    ]);
 }
 
 #[test]
 fn system_properties_override_application_properties() {
-    for (text, expected) in [
+    check(&[
         ("$messageId = 'm1'", true),
         ("$MESSAGEID = 'm1'", true),
         ("$contentType = 'application/json'", true),
@@ -90,9 +89,7 @@ fn system_properties_override_application_properties() {
         ("own = 'mine'", false),
         ("is_defined($correlationId) OR is_defined($userId) OR is_defined($dt-subject)", false),
         ("$none = 'x'", false),
-    ] {
-        check(text, expected);
-    }
+    ]);
     let mut message = message(&[]);
     message.system.correlation_id = Some("c".into());
     message.system.user_id = Some("u".into());
@@ -106,7 +103,7 @@ fn system_properties_override_application_properties() {
 
 #[test]
 fn names_in_twins_prefer_an_exact_match() {
-    for (text, expected) in [
+    check(&[
         ("$twin.tags.n = 7", true),
         ("$TWIN.Tags.N = 7", true),
         ("$twin.tags.case.inner[0] = 1", true),
@@ -116,14 +113,12 @@ fn names_in_twins_prefer_an_exact_match() {
         ("$twin.tags.n.m = 1", false),
         ("is_defined($twin)", false),
         ("is_object($twin.tags)", true),
-    ] {
-        check(text, expected);
-    }
+    ]);
     let message = message(&[]);
     let without = MessageView::new(&message, None, NOW, None);
     let condition = Condition::parse("is_defined($twin.tags)", Dialect::Routing).unwrap();
     assert!(!condition.is_met(&without));
-    let both = Document(json!({"tags": {"A": 1, "a": 2}}));
+    let both = json!({"tags": {"A": 1, "a": 2}});
     let view = MessageView::new(&message, None, NOW, Some(&both));
     for text in ["$twin.tags.a = 2", "$twin.tags.A = 1"] {
         assert!(Condition::parse(text, Dialect::Routing).unwrap().is_met(&view), "{text}");

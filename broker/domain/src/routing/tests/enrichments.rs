@@ -1,6 +1,7 @@
 //! Enrichments of messages.
 
 use super::*;
+use crate::query::Row;
 
 fn enriched(value: &str, twin: Option<&dyn Row>) -> String {
     let table =

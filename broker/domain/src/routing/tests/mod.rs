@@ -16,19 +16,9 @@ use crate::event::{
     SystemProperties,
 };
 use crate::ids::{DeviceId, ModuleId};
-use crate::query::{Datum, Row, Step, walk};
 use crate::time::UnixMs;
 
 const NOW: UnixMs = UnixMs(1_767_323_045_678);
-
-/// A twin as a JSON document.
-struct Document(Value);
-
-impl Row for Document {
-    fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
-        walk(&self.0, path).map(Datum::from)
-    }
-}
 
 /// A message with these application properties, and the body in an example of Azure's documentation.
 fn message(properties: &[(&str, &str)]) -> D2cMessage {
@@ -52,14 +42,14 @@ fn message(properties: &[(&str, &str)]) -> D2cMessage {
     }
 }
 
-fn twin() -> Document {
-    Document(json!({
+fn twin() -> Value {
+    json!({
         "tags": {"deploymentLocation": {"building": "43", "floor": "1"}, "n": 7, "Case": {"Inner": [1]}},
         "properties": {
             "desired": {"telemetryConfig": {"sendFrequency": "5m"}, "$version": 1},
             "reported": {"telemetryConfig": {"sendFrequency": "5m", "status": "success"}, "batteryLevel": 55},
         },
-    }))
+    })
 }
 
 fn origin() -> Origin {

@@ -12,13 +12,16 @@ fn check(document: Value, expected: &str) {
     assert_eq!(outcome, Err(HubError::InvalidArgument(expected.to_owned())), "{document}");
 }
 
+/// The object with these members added or replaced.
+fn with_members(mut object: Value, members: Value) -> Value {
+    object.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
+    object
+}
+
 /// A document with a route that is valid except for these members.
 fn with_route(members: Value) -> Value {
-    let mut route = route("r", "DeviceMessages", "true", &["events"]);
-    for (name, value) in members.as_object().unwrap() {
-        route[name] = value.clone();
-    }
-    json!({ "routes": [route] })
+    let valid = route("r", "DeviceMessages", "true", &["events"]);
+    json!({ "routes": [with_members(valid, members)] })
 }
 
 fn with_endpoint(list: &str, endpoint: Value) -> Value {
@@ -26,19 +29,13 @@ fn with_endpoint(list: &str, endpoint: Value) -> Value {
 }
 
 fn webhook(members: Value) -> Value {
-    let mut webhook = json!({"name": "h", "url": "https://x/", "secret": "0123456789abcdef"});
-    for (name, value) in members.as_object().unwrap() {
-        webhook[name] = value.clone();
-    }
-    with_endpoint("webhooks", webhook)
+    let valid = json!({"name": "h", "url": "https://x/", "secret": "0123456789abcdef"});
+    with_endpoint("webhooks", with_members(valid, members))
 }
 
 fn storage(members: Value) -> Value {
-    let mut storage = json!({"name": "s", "containerName": "abc"});
-    for (name, value) in members.as_object().unwrap() {
-        storage[name] = value.clone();
-    }
-    with_endpoint("storageContainers", storage)
+    let valid = json!({"name": "s", "containerName": "abc"});
+    with_endpoint("storageContainers", with_members(valid, members))
 }
 
 #[test]
@@ -82,14 +79,10 @@ fn routes() {
         json!({"endpointNames": vec!["events"; 12]}),
         "route \"r\": too many endpointNames: 12, the maximum is 11",
     );
-    check(
-        json!({"name": ""}),
-        "route \"\": the name must have 1 to 64 letters, digits, '-', '.' and '_'",
-    );
-    check(
-        json!({"name": "a b"}),
-        "route \"a b\": the name must have 1 to 64 letters, digits, '-', '.' and '_'",
-    );
+    for name in ["", "a b"] {
+        let why = "the name must have 1 to 64 letters, digits, '-', '.' and '_'";
+        check(json!({"name": name}), &format!("route {name:?}: {why}"));
+    }
     check(
         json!({"condition": "level = "}),
         "route \"r\": condition: at character 9: expected an expression, found end of text",

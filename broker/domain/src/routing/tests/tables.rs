@@ -13,6 +13,11 @@ fn endpoints_of(table: &RoutingTable, source: MessageSource, message: &D2cMessag
     names.join(" ")
 }
 
+/// The names of the endpoints of a device message with these application properties.
+fn route_telemetry(table: &RoutingTable, properties: &[(&str, &str)]) -> String {
+    endpoints_of(table, MessageSource::Telemetry, &message(properties))
+}
+
 fn logs(names: &[&str]) -> Value {
     json!({"eventHubs": names.iter().map(|name| json!({"name": name})).collect::<Value>()})
 }
@@ -59,17 +64,9 @@ fn message_takes_all_matching_routes_or_the_fallback() {
     ] {
         let message = message(properties);
         let fallback = if expected.is_empty() { "events" } else { expected };
-        assert_eq!(
-            endpoints_of(&with, MessageSource::Telemetry, &message),
-            fallback,
-            "{properties:?}"
-        );
+        assert_eq!(route_telemetry(&with, properties), fallback, "{properties:?}");
         for table in [&disabled, &without] {
-            assert_eq!(
-                endpoints_of(table, MessageSource::Telemetry, &message),
-                expected,
-                "{properties:?}"
-            );
+            assert_eq!(route_telemetry(table, properties), expected, "{properties:?}");
         }
         assert_eq!(endpoints_of(&with, MessageSource::TwinChange, &message), "", "{properties:?}");
     }
@@ -107,14 +104,14 @@ fn disabled_route_matches_nothing() {
     let table = table(json!({
         "endpoints": logs(&["x"]), "routes": [disabled], "fallbackRoute": {"isEnabled": true},
     }));
-    assert_eq!(endpoints_of(&table, MessageSource::Telemetry, &message(&[])), "events");
+    assert_eq!(route_telemetry(&table, &[]), "events");
     assert!(table.is_default());
 }
 
 #[test]
 fn nothing_is_stored_without_routes_and_fallback() {
     let table = table(json!({"fallbackRoute": {"isEnabled": false}}));
-    assert_eq!(endpoints_of(&table, MessageSource::Telemetry, &message(&[])), "");
+    assert_eq!(route_telemetry(&table, &[]), "");
     assert!(!table.is_default() && !table.is_routed(MessageSource::Telemetry));
 }
 
@@ -164,15 +161,9 @@ fn endpoints_are_distinguished() {
         .collect();
     let table = table(json!({"endpoints": logs(&names), "routes": routes}));
     for name in &names {
-        assert_eq!(
-            endpoints_of(&table, MessageSource::Telemetry, &message(&[("to", name)])),
-            **name
-        );
+        assert_eq!(route_telemetry(&table, &[("to", name)]), **name);
     }
-    assert_eq!(
-        endpoints_of(&table, MessageSource::Telemetry, &message(&[("to", "all")])),
-        names.join(" ")
-    );
+    assert_eq!(route_telemetry(&table, &[("to", "all")]), names.join(" "));
 }
 
 #[test]
