@@ -103,25 +103,13 @@ impl std::fmt::Debug for ContainerLocation {
 }
 
 /// The format of messages in a blob.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Encoding {
     /// An Avro container file.
-    #[default]
     Avro,
     /// One JSON object on each line.
     #[serde(rename = "JSON")]
     JsonLines,
-}
-
-impl Encoding {
-    /// Parses an encoding, ignoring letter case.
-    pub fn parse(text: &str) -> Option<Self> {
-        match text.to_ascii_lowercase().as_str() {
-            "avro" => Some(Self::Avro),
-            "json" => Some(Self::JsonLines),
-            _ => None,
-        }
-    }
 }
 
 impl EndpointKind {

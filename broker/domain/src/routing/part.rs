@@ -57,17 +57,12 @@ impl Routing {
             }
             Part::Route(name) => {
                 set_name(&mut value, "name", name)?;
-                let route = read_route(&value)?;
-                Ok(put(
-                    &mut self.routes,
-                    |route| route.name.eq_ignore_ascii_case(name),
-                    vec![route],
-                ))
+                Ok(put(&mut self.routes, |route| &route.name, name, vec![read_route(&value)?]))
             }
             Part::Endpoint(name) => {
                 set_name(&mut value, "name", name)?;
                 let endpoint = read_typed_endpoint(&value)?;
-                Ok(put(&mut self.endpoints, |endpoint| endpoint.is_named(name), vec![endpoint]))
+                Ok(put(&mut self.endpoints, |endpoint| &endpoint.name, name, vec![endpoint]))
             }
             Part::Enrichment(key) => {
                 let mut values = match value {
@@ -77,11 +72,7 @@ impl Routing {
                 values.iter_mut().try_for_each(|value| set_name(value, "key", key))?;
                 let enrichments =
                     values.iter().map(read_enrichment).collect::<Result<Vec<_>, _>>()?;
-                Ok(put(
-                    &mut self.enrichments,
-                    |enrichment| enrichment.key.eq_ignore_ascii_case(key),
-                    enrichments,
-                ))
+                Ok(put(&mut self.enrichments, |enrichment| &enrichment.key, key, enrichments))
             }
         }
     }
@@ -92,25 +83,22 @@ impl Routing {
             Part::Route(name) if name.eq_ignore_ascii_case(FALLBACK) => {
                 std::mem::replace(&mut self.fallback.enabled, false)
             }
-            Part::Route(name) => {
-                !put(&mut self.routes, |route| route.name.eq_ignore_ascii_case(name), Vec::new())
-            }
+            Part::Route(name) => !put(&mut self.routes, |route| &route.name, name, Vec::new()),
             Part::Endpoint(name) => {
-                !put(&mut self.endpoints, |endpoint| endpoint.is_named(name), Vec::new())
+                !put(&mut self.endpoints, |endpoint| &endpoint.name, name, Vec::new())
             }
-            Part::Enrichment(key) => !put(
-                &mut self.enrichments,
-                |enrichment| enrichment.key.eq_ignore_ascii_case(key),
-                Vec::new(),
-            ),
+            Part::Enrichment(key) => {
+                !put(&mut self.enrichments, |enrichment| &enrichment.key, key, Vec::new())
+            }
         }
     }
 }
 
-/// Replaces elements at the position of the first old one, or adds them at the end. Returns true if there was no old
-/// one.
-fn put<T>(list: &mut Vec<T>, is_old: impl Fn(&T) -> bool, new: Vec<T>) -> bool {
-    let position = list.iter().position(&is_old);
+/// Replaces the elements with this name at the position of the first one, or adds the new ones at the end. Returns true
+/// if there was no old one.
+fn put<T>(list: &mut Vec<T>, name_of: fn(&T) -> &String, name: &str, new: Vec<T>) -> bool {
+    let is_old = |element: &T| name_of(element).eq_ignore_ascii_case(name);
+    let position = list.iter().position(is_old);
     list.retain(|element| !is_old(element));
     let at = position.unwrap_or(list.len());
     list.splice(at..at, new);

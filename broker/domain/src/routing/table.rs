@@ -29,6 +29,10 @@ impl Destinations {
         }
     }
 
+    fn of<'a>(routes: impl Iterator<Item = &'a CompiledRoute>) -> Self {
+        Self(routes.fold(0, |bits, route| bits | route.destinations.0))
+    }
+
     fn add(&mut self, destination: Destination) {
         self.0 |= Self::bit(destination);
     }
@@ -48,8 +52,8 @@ impl Destinations {
     }
 }
 
-/// A compiled routing document.
-#[derive(Clone, Debug)]
+/// A compiled routing document. The default is the table for [`Routing::default`].
+#[derive(Clone, Debug, Default)]
 pub struct RoutingTable {
     routing: Routing,
     /// The enabled routes.
@@ -81,18 +85,6 @@ enum CompiledValue {
     Text(String),
     /// A path in the twin, and the text to use if the path does not exist.
     Twin(Vec<Step>, String),
-}
-
-impl Default for RoutingTable {
-    /// The table for [`Routing::default`].
-    fn default() -> Self {
-        Self {
-            routing: Routing::default(),
-            routes: Vec::new(),
-            enrichments: Vec::new(),
-            needs_twin: [false; MessageSource::ALL.len()],
-        }
-    }
 }
 
 impl RoutingTable {
@@ -163,10 +155,7 @@ impl RoutingTable {
     /// The endpoints of a message: those of all matching routes. A device message that matches no route goes to the
     /// built-in endpoint if the fallback route is enabled.
     pub fn destinations(&self, source: MessageSource, message: &MessageView<'_>) -> Destinations {
-        let mut destinations = Destinations::default();
-        for route in self.routes_of(source, message) {
-            destinations.0 |= route.destinations.0;
-        }
+        let mut destinations = Destinations::of(self.routes_of(source, message));
         if destinations.is_empty() && self.falls_back(source) {
             destinations.add(Destination::BuiltIn);
         }
@@ -212,10 +201,8 @@ impl RoutingTable {
 
     /// All endpoints that messages of a source can reach.
     fn reachable(&self, source: MessageSource) -> Destinations {
-        let mut reachable = Destinations::default();
-        for route in self.routes.iter().filter(|route| route.source == source) {
-            reachable.0 |= route.destinations.0;
-        }
+        let mut reachable =
+            Destinations::of(self.routes.iter().filter(|route| route.source == source));
         if self.falls_back(source) {
             reachable.add(Destination::BuiltIn);
         }

@@ -281,12 +281,10 @@ fn read_storage(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
             return fields.refuse("containerUri", "cannot be combined with containerName");
         }
     };
-    let encoding = match fields.text("encoding")? {
-        None => Encoding::default(),
-        Some(text) => match Encoding::parse(&text) {
-            Some(encoding) => encoding,
-            None => return fields.refuse("encoding", "must be Avro or JSON"),
-        },
+    let encoding = match fields.text("encoding")?.map(|text| text.to_ascii_lowercase()).as_deref() {
+        None | Some("avro") => Encoding::Avro,
+        Some("json") => Encoding::JsonLines,
+        Some(_) => return fields.refuse("encoding", "must be Avro or JSON"),
     };
     let name_format = match fields.text("fileNameFormat")? {
         None => BlobNameFormat::default(),
