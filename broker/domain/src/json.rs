@@ -12,9 +12,17 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::error::{HubError, invalid};
+use crate::error::{HubError, invalid, refuse};
 pub(crate) use fields::normalize_names;
 pub use fields::{Fields, Members, TextFields, ValueFields};
+
+/// Refuses a body that is longer than `bytes_max`.
+pub(crate) fn check_length(body: &[u8], bytes_max: usize) -> Result<(), HubError> {
+    if body.len() > bytes_max {
+        return refuse(format!("body too large, the maximum is {bytes_max} bytes"));
+    }
+    Ok(())
+}
 
 /// Parses a body like [`read`]. `expected` describes `T` in errors, which never contain the body: it can be a secret.
 pub fn parse<T: DeserializeOwned>(body: &[u8], expected: &str) -> Result<T, HubError> {

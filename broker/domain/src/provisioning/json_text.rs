@@ -3,8 +3,8 @@
 use serde_json::Value;
 
 use super::MESSAGE_BYTES_MAX;
-use crate::error::{HubError, refuse};
-use crate::json::TextFields;
+use crate::error::HubError;
+use crate::json::{self, TextFields};
 use crate::twin::Object;
 
 /// The text of a valid JSON value.
@@ -30,9 +30,7 @@ impl JsonText {
 
 /// Splits a JSON object into its members, without parsing them. An empty body is an object without members.
 pub(super) fn split_object(body: &[u8]) -> Result<TextFields, HubError> {
-    if body.len() > MESSAGE_BYTES_MAX {
-        return refuse(format!("body too large, the maximum is {MESSAGE_BYTES_MAX} bytes"));
-    }
+    json::check_length(body, MESSAGE_BYTES_MAX)?;
     TextFields::parse(or_empty_object(body))
 }
 

@@ -24,13 +24,11 @@ const STEPS_MAX: usize = 1000;
 /// The digital twin as services read it: the reported values of all properties, and in `$metadata` their desired
 /// values.
 pub fn view(device: &DeviceId, model_id: &str, twin: &Twin) -> Object {
-    let none = Metadata::default();
     let desired = &twin.desired;
     let reported = &twin.reported;
     let (mut view, mut metadata) = view_level(
         (Some(&desired.values), &desired.metadata),
         (Some(&reported.values), &reported.metadata),
-        &none,
     );
     metadata.insert("$model".into(), model_id.into());
     view.insert("$dtId".into(), device.as_str().into());
@@ -40,11 +38,7 @@ pub fn view(device: &DeviceId, model_id: &str, twin: &Twin) -> Object {
 
 type SectionLevel<'a> = (Option<&'a Object>, &'a Metadata);
 
-fn view_level(
-    desired: SectionLevel<'_>,
-    reported: SectionLevel<'_>,
-    none: &Metadata,
-) -> (Object, Object) {
+fn view_level(desired: SectionLevel<'_>, reported: SectionLevel<'_>) -> (Object, Object) {
     let names: BTreeSet<&String> =
         [desired.0, reported.0].into_iter().flatten().flat_map(Object::keys).collect();
     let mut values = Object::new();
@@ -57,10 +51,10 @@ fn view_level(
         let desired_component = component(desired_value);
         let reported_component = component(reported_value);
         if desired_component.is_some() || reported_component.is_some() {
+            let none = Metadata::default();
             let (mut inside, inside_metadata) = view_level(
-                (desired_component, desired_metadata.unwrap_or(none)),
-                (reported_component, reported_metadata.unwrap_or(none)),
-                none,
+                (desired_component, desired_metadata.unwrap_or(&none)),
+                (reported_component, reported_metadata.unwrap_or(&none)),
             );
             inside.insert("$metadata".into(), inside_metadata.into());
             values.insert(name.clone(), inside.into());
@@ -99,9 +93,7 @@ fn component(value: Option<&Value>) -> Option<&Object> {
 /// Converts a JSON Patch (RFC 6902) with the operations `add`, `replace` and `remove` to a change of the desired
 /// properties. `add` and `replace` have the same effect. `remove` fails if the property does not exist.
 pub fn patch(body: &[u8], twin: &Twin) -> Result<TwinUpdate, HubError> {
-    if body.len() > TWIN_JSON_BYTES_MAX {
-        return refuse(format!("body too large, the maximum is {TWIN_JSON_BYTES_MAX} bytes"));
-    }
+    json::check_length(body, TWIN_JSON_BYTES_MAX)?;
     json::memory::check_text(body, TWIN_JSON_BYTES_MAX)?;
     let steps: Vec<Value> = json::parse(body, "a JSON Patch")?;
     if steps.is_empty() || steps.len() > STEPS_MAX {

@@ -56,10 +56,7 @@ impl TwinUpdate {
         normalize_section_names(twin);
         ValueFields::new(twin).check_spelling(&["tags", "properties.desired"])?;
         let tags = take_section(twin, "tags", "tags")?;
-        let desired = match properties(twin)? {
-            Some(properties) => take_section(properties, "desired", "properties.desired")?,
-            None => None,
-        };
+        let desired = take_properties(twin, "desired", "properties.desired")?;
         Ok(Self { tags: tags.map(change), desired: desired.map(change) })
     }
 }
@@ -74,26 +71,28 @@ fn normalize_section_names(twin: &mut Object) {
 
 /// Takes `properties.reported` out of an object.
 pub(crate) fn take_reported(twin: &mut Object) -> Result<Option<Object>, HubError> {
-    match properties(twin)? {
-        Some(properties) => take_section(properties, "reported", "properties.reported"),
-        None => Ok(None),
-    }
+    take_properties(twin, "reported", "properties.reported")
 }
 
-fn properties(twin: &mut Object) -> Result<Option<&mut Object>, HubError> {
+/// Like [`take_section`], for a member of `properties`.
+fn take_properties(
+    twin: &mut Object,
+    member: &str,
+    name: &str,
+) -> Result<Option<Object>, HubError> {
     match twin.get_mut("properties") {
         None | Some(Value::Null) => Ok(None),
-        Some(Value::Object(properties)) => Ok(Some(properties)),
-        Some(Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
-            refuse("properties must be an object")
-        }
+        Some(Value::Object(properties)) => take_section(properties, member, name),
+        Some(_) => refuse("properties must be an object"),
     }
 }
 
 /// Takes a section out of an object, removes the members that only the hub sets, and checks the rest.
 fn take_section(object: &mut Object, member: &str, name: &str) -> Result<Option<Object>, HubError> {
-    let Some(mut section) = take_object(object, member, name)? else {
-        return Ok(None);
+    let mut section = match object.remove(member) {
+        None | Some(Value::Null) => return Ok(None),
+        Some(Value::Object(section)) => section,
+        Some(_) => return refuse(format!("{name} must be an object")),
     };
     READ_ONLY.iter().for_each(|key| drop(section.remove(*key)));
     check(name, &section)?;
@@ -109,21 +108,9 @@ pub fn parse_reported(body: &[u8]) -> Result<Object, HubError> {
     Ok(patch)
 }
 
-fn take_object(object: &mut Object, member: &str, name: &str) -> Result<Option<Object>, HubError> {
-    match object.remove(member) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::Object(section)) => Ok(Some(section)),
-        Some(Value::Bool(_) | Value::Number(_) | Value::String(_) | Value::Array(_)) => {
-            refuse(format!("{name} must be an object"))
-        }
-    }
-}
-
 /// Parses a JSON object. Refuses a text that needs too much memory for its size limit, and deeply nested values.
 pub(crate) fn read(body: &[u8], bytes_max: usize) -> Result<Object, HubError> {
-    if body.len() > bytes_max {
-        return refuse(format!("body too large, the maximum is {bytes_max} bytes"));
-    }
+    json::check_length(body, bytes_max)?;
     json::memory::check_text(body, bytes_max)?;
     let (value, has_wide_integer) =
         json::read(body, |text| Ok((serde_json::from_slice(text)?, has_wide_integer(text))))
