@@ -12,6 +12,7 @@ mod table;
 #[cfg(test)]
 mod tests;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::console::OidcSettings;
@@ -103,7 +104,8 @@ impl Default for HubSettings {
 }
 
 /// A named set of size limits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum LimitsProfile {
     /// The current limits of Azure IoT Hub.
     Default,
@@ -112,7 +114,7 @@ pub enum LimitsProfile {
 }
 
 /// A setting that differs between two versions of the settings.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Difference {
     /// The setting.
     pub setting: &'static Setting,

@@ -53,12 +53,6 @@ pub struct Setting {
     pub(super) set: fn(&mut HubSettings, Value) -> serde_json::Result<()>,
 }
 
-impl PartialEq for Setting {
-    fn eq(&self, other: &Self) -> bool {
-        self.key == other.key
-    }
-}
-
 /// An invalid key or value. Each text starts with the key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingError {

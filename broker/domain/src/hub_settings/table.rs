@@ -4,9 +4,9 @@ use std::ops::RangeInclusive;
 
 use serde_json::{from_value, json};
 
+use super::HubSettings;
 use super::rule::Rule;
 use super::setting::Setting;
-use super::{HubSettings, LimitsProfile};
 use crate::limits::{C2D_TTL_MS_MAX, PARTITIONS_MAX};
 
 /// Valid retention times of events in hours: up to a week.
@@ -180,21 +180,12 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Number(1..=20 * 365 * 24),
         "validity of the certificates that the hub issues, in hours"
     ),
-    Setting {
-        key: "limits.profile",
-        purpose: "size limits of twins and direct methods",
-        rule: Rule::OneOf(&["default", "classic"]),
-        is_fixed: false,
-        get: |settings| match settings.limits_profile {
-            LimitsProfile::Default => "default".into(),
-            LimitsProfile::Classic => "classic".into(),
-        },
-        set: |settings, value| {
-            settings.limits_profile =
-                if value == "classic" { LimitsProfile::Classic } else { LimitsProfile::Default };
-            Ok(())
-        },
-    },
+    setting!(
+        "limits.profile",
+        limits_profile,
+        Rule::OneOf(&["default", "classic"]),
+        "size limits of twins and direct methods"
+    ),
     setting!(
         "fault_injection",
         fault_injection,
