@@ -83,19 +83,6 @@ message!(DeviceView {
     1 identity, 2 connected, 3 last_activity, 4 connection_updated, 5 c2d_count
 });
 
-impl DeviceView {
-    /// The view of a device without a live session.
-    pub fn offline(identity: DeviceIdentity) -> Self {
-        Self {
-            identity,
-            connected: false,
-            last_activity: UnixMs::default(),
-            connection_updated: UnixMs::default(),
-            c2d_count: 0,
-        }
-    }
-}
-
 /// A module and its presence.
 #[derive(Clone, Debug)]
 pub struct ModuleView {

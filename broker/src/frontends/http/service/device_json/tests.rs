@@ -142,7 +142,14 @@ fn writes_all_members_of_azure_iot_hub() {
         },
         "capabilities": {"iotEdge": false}, "deviceScope": null, "parentScopes": [],
     });
-    assert_eq!(json!(write(&DeviceView::offline(identity.clone()))), expected);
+    let offline = DeviceView {
+        identity: identity.clone(),
+        connected: false,
+        last_activity: UnixMs(0),
+        connection_updated: UnixMs(0),
+        c2d_count: 0,
+    };
+    assert_eq!(json!(write(&offline)), expected);
     let active = DeviceView {
         identity: DeviceIdentity {
             status_updated: Some(UnixMs(1_795_381_563_004)),
