@@ -311,18 +311,11 @@ pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        options: ConfigurationOptions,
-    }
+    use crate::test_arguments::parse_options;
 
     fn check(before: Value, line: &[&str], expected: Result<Value, &str>) {
-        let options = Line::try_parse_from([&["x"], line].concat()).unwrap().options;
+        let options = parse_options([&["x"], line].concat()).unwrap();
         let found = merge(before, &options).map_err(|error| error.to_string());
         match expected {
             Ok(expected) => assert_eq!(found, Ok(expected), "{line:?}"),

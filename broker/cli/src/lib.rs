@@ -53,6 +53,8 @@ pub mod simulate;
 pub mod status;
 pub mod storage;
 mod table;
+#[cfg(test)]
+mod test_arguments;
 pub mod transfer;
 pub mod twin;
 

@@ -162,19 +162,12 @@ fn progress(calls: usize) -> ProgressBar {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        method: MethodArgs,
-    }
+    use crate::test_arguments::parse_command;
 
     fn check(line: &str, expected: &str) {
-        let found = match Line::try_parse_from(line.split_whitespace()) {
-            Ok(Line { method: MethodArgs { command: MethodCommand::Invoke(args) } }) => {
+        let found = match parse_command(line) {
+            Ok(MethodCommand::Invoke(args)) => {
                 format!("{} {:?} {:?} {}", args.name, args.ids, args.payload, args.timeout)
             }
             Err(error) => error.to_string(),

@@ -173,20 +173,14 @@ fn render(twin: &Value, colored: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use serde_json::json;
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        twin: TwinArgs,
-    }
+    use crate::test_arguments::parse_command;
 
     fn check(line: &str, expected: Result<Value, &str>) {
-        match Line::try_parse_from(line.split_whitespace()) {
-            Ok(Line { twin: TwinArgs { command: TwinCommand::Update(args) } }) => {
+        match parse_command(line) {
+            Ok(TwinCommand::Update(args)) => {
                 assert_eq!(Ok(patch(&args)), expected, "{line}");
             }
             Ok(other) => panic!("{line}: {other:?}"),

@@ -139,20 +139,13 @@ pub(crate) fn parse_property(text: &str) -> Result<(String, String), String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        send: SendArgs,
-    }
+    use crate::test_arguments::parse_options;
 
     fn check(line: &str, expected: &str) {
         let at = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
-        let found = match Line::try_parse_from(line.split_whitespace()) {
-            Ok(Line { send }) => {
+        let found = match parse_options(line.split_whitespace()) {
+            Ok(send) => {
                 let OutgoingMessage { system, properties, .. } =
                     message(&send, "m1", Bytes::new(), at);
                 let headers = system

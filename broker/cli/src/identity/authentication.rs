@@ -121,22 +121,16 @@ fn parse_thumbprint(text: &str) -> Result<String, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
     use serde_json::{Value, json};
 
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        options: AuthenticationArgs,
-    }
+    use crate::test_arguments::parse_options;
 
     fn apply(before: &Value, line: &str) -> Result<Value, String> {
-        let line =
-            Line::try_parse_from(line.split_whitespace()).map_err(|error| error.to_string())?;
+        let options: AuthenticationArgs =
+            parse_options(line.split_whitespace()).map_err(|error| error.to_string())?;
         let mut authentication = serde_json::from_value(before.clone()).unwrap();
-        line.options.apply(&mut authentication).map_err(|error| error.to_string())?;
+        options.apply(&mut authentication).map_err(|error| error.to_string())?;
         Ok(json!(authentication))
     }
 

@@ -186,22 +186,15 @@ fn job(kind: &str, name: &str, action: Value, options: &JobOptions) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(subcommand)]
-        create: CreateCommand,
-    }
+    use crate::test_arguments::parse_command;
 
     fn check(line: &str, expected: Result<Value, &str>) {
-        match Line::try_parse_from(line.split_whitespace()) {
-            Ok(Line { create: CreateCommand::Twin(args) }) => {
+        match parse_command(line) {
+            Ok(CreateCommand::Twin(args)) => {
                 assert_eq!(Ok(twin(&args)), expected, "{line}");
             }
-            Ok(Line { create: CreateCommand::Method(args) }) => {
+            Ok(CreateCommand::Method(args)) => {
                 assert_eq!(Ok(method(&args)), expected, "{line}");
             }
             Err(error) => {

@@ -122,18 +122,11 @@ async fn account(
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        simulate: SimulateArgs,
-    }
+    use crate::test_arguments::parse_options;
 
     fn check(line: &str, expected: &str) {
-        let args = Line::try_parse_from(line.split_whitespace()).unwrap().simulate;
+        let args = parse_options(line.split_whitespace()).unwrap();
         let found = match select_ids(&args) {
             Ok(ids) => ids.join(" "),
             Err(error) => error.to_string(),

@@ -138,19 +138,12 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
-
-    #[derive(Debug, Parser)]
-    struct Line {
-        #[command(flatten)]
-        simulate: SimulateArgs,
-    }
+    use crate::test_arguments::parse_options;
 
     fn check(line: &str, expected: &str) {
-        let found = match Line::try_parse_from(line.split_whitespace()) {
-            Ok(Line { simulate: args }) => format!(
+        let found = match parse_options::<SimulateArgs>(line.split_whitespace()) {
+            Ok(args) => format!(
                 "{:?} {:?} {} {:?} {:?}",
                 args.ids,
                 args.count,

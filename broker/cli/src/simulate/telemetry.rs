@@ -87,6 +87,7 @@ fn too_large(name: &str, max: usize) -> CommandError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::test_arguments::parse_options;
 
     fn check(template: &str, expected: &str, content_type: Option<&str>) {
         let telemetry = Telemetry::Template(template.to_owned());
@@ -110,15 +111,9 @@ mod tests {
 
     #[test]
     fn messages_that_are_too_large_are_rejected_at_startup() {
-        #[derive(Debug, clap::Parser)]
-        struct Line {
-            #[command(flatten)]
-            simulate: SimulateArgs,
-        }
         let of = |option: &str, value: String| {
-            let line = ["s".to_owned(), "d".to_owned(), option.to_owned(), value];
-            let line: Line = clap::Parser::try_parse_from(line).unwrap();
-            Telemetry::of(&line.simulate).map_err(|error| error.to_string())
+            let args = parse_options(["s", "d", option, &value]).unwrap();
+            Telemetry::of(&args).map_err(|error| error.to_string())
         };
         assert!(of("--body", "x".repeat(1000)).is_ok());
         assert!(of("--body", "{device}".repeat(2100)).unwrap_err().contains("body"));
