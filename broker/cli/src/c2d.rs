@@ -17,14 +17,8 @@ Send a message and show its feedback:
   ironhub c2d send dev1 'hello' --ack full
   ironhub c2d feedback --follow";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct C2dArgs {
-    #[command(subcommand)]
-    pub command: C2dCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum C2dCommand {
     /// Send a message to a device
     #[command(after_help = send::EXAMPLES)]
@@ -71,8 +65,8 @@ pub struct PurgeArgs {
     pub confirmation: Confirmation,
 }
 
-pub async fn run(args: &C2dArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &C2dCommand) -> Result<(), CommandError> {
+    match command {
         C2dCommand::Send(args) => send::run(args).await,
         C2dCommand::List(args) => print_queue(args).await,
         C2dCommand::Purge(args) => {

@@ -23,14 +23,8 @@ Accept device certificates that your certificate authority has signed:
 Create such a device. The common name of its certificate must be the device id:
   ironhub device create dev1 --auth ca";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct CaArgs {
-    #[command(subcommand)]
-    pub command: CaCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum CaCommand {
     /// Create or replace a certificate authority from its certificate
     #[command(alias = "add", after_help = CREATE_EXAMPLES)]
@@ -115,8 +109,8 @@ const LISTING: Listing<AuthorityResource> = Listing {
     empty_hint: Some("No certificate authorities. Create one: ironhub ca create NAME FILE"),
 };
 
-pub async fn run(args: &CaArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &CaCommand) -> Result<(), CommandError> {
+    match command {
         CaCommand::Create(args) => create(args).await,
         CaCommand::List(args) => {
             LISTING.print(&args.connection.rest()?.certificates().await?, args.json)

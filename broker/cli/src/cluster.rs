@@ -35,15 +35,9 @@ const NODE_EXAMPLES: &str = "\
 Restart node 2 without a visible pause:
   ironhub node drain 2 --before-stop 10m && systemctl restart ironhub";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = CLUSTER_EXAMPLES, arg_required_else_help = true)]
-pub struct ClusterArgs {
-    #[command(subcommand)]
-    pub command: ClusterCommand,
-}
-
 /// Subcommands of `cluster`.
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = CLUSTER_EXAMPLES)]
 pub enum ClusterCommand {
     /// Show nodes and partitions; exit with 1 if a node, leader, replica or copy of a file is missing
     Status(ReportArgs),
@@ -53,15 +47,9 @@ pub enum ClusterCommand {
     Recover(recover::RecoverArgs),
 }
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = NODE_EXAMPLES, arg_required_else_help = true)]
-pub struct NodeArgs {
-    #[command(subcommand)]
-    pub command: NodeCommand,
-}
-
 /// Subcommands of `node`.
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = NODE_EXAMPLES)]
 pub enum NodeCommand {
     /// Check that a node can stop now; exit with 1 if the other nodes need it. The only node of a hub can always stop
     CanStop(NodeIdArgs),
@@ -69,13 +57,6 @@ pub enum NodeCommand {
     Drain(DrainArgs),
     /// Let a drained node lead again without a restart
     Undrain(NodeIdArgs),
-}
-
-#[derive(Clone, Debug, Args)]
-#[command(arg_required_else_help = true)]
-pub struct PartitionArgs {
-    #[command(subcommand)]
-    pub command: PartitionCommand,
 }
 
 /// Subcommands of `partition`.
@@ -137,8 +118,11 @@ pub struct TransferArgs {
 }
 
 /// Runs `cluster`.
-pub async fn run_cluster(args: &ClusterArgs, recover: RecoverNode) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run_cluster(
+    command: &ClusterCommand,
+    recover: RecoverNode,
+) -> Result<(), CommandError> {
+    match command {
         ClusterCommand::Status(args) => {
             let status = status(&args.source).await?;
             if args.json {
@@ -157,11 +141,11 @@ pub async fn run_cluster(args: &ClusterArgs, recover: RecoverNode) -> Result<(),
 }
 
 /// Runs `node`.
-pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
-    if let NodeCommand::Drain(DrainArgs { node, .. }) | NodeCommand::Undrain(node) = &args.command {
+pub async fn run_node(command: &NodeCommand) -> Result<(), CommandError> {
+    if let NodeCommand::Drain(DrainArgs { node, .. }) | NodeCommand::Undrain(node) = command {
         node.source.check_same_hub().await?;
     }
-    match &args.command {
+    match command {
         NodeCommand::CanStop(args) => {
             let status = status(&args.source).await?;
             refuse(status.find_obstacle(args.node).into_iter().collect())
@@ -184,8 +168,8 @@ pub async fn run_node(args: &NodeArgs) -> Result<(), CommandError> {
 }
 
 /// Runs `partition`.
-pub async fn run_partition(args: &PartitionArgs) -> Result<(), CommandError> {
-    let PartitionCommand::Transfer(args) = &args.command;
+pub async fn run_partition(command: &PartitionCommand) -> Result<(), CommandError> {
+    let PartitionCommand::Transfer(args) = command;
     args.source.check_same_hub().await?;
     let partition = args.name.unwrap_or(GroupId(args.id.unwrap_or_default()).partition());
     args.source.connection.rest()?.transfer_partition(partition, args.to).await?;

@@ -23,14 +23,8 @@ Set desired properties on all devices on the third floor, and keep them set:
 Show the progress:
   ironhub configuration metrics chill";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct ConfigurationArgs {
-    #[command(subcommand)]
-    pub command: ConfigurationCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum ConfigurationCommand {
     /// List configurations with the number of targeted and applied twins
     #[command(after_help = LIST_EXAMPLES)]
@@ -181,8 +175,8 @@ const LISTING: Listing<ConfigurationView> = Listing {
     empty_hint: None,
 };
 
-pub async fn run(args: &ConfigurationArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &ConfigurationCommand) -> Result<(), CommandError> {
+    match command {
         ConfigurationCommand::List(args) => {
             LISTING.print(&args.connection.rest()?.configurations().await?, args.json)
         }

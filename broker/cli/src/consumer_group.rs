@@ -14,14 +14,8 @@ Let another program read all events independently:
   ironhub consumer-group create audit
   ironhub events --consumer-group audit";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct ConsumerGroupArgs {
-    #[command(subcommand)]
-    pub command: ConsumerGroupCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum ConsumerGroupCommand {
     /// List consumer groups
     List(ListArgs),
@@ -52,8 +46,8 @@ const LISTING: Listing<ConsumerGroupResource> = Listing {
 };
 
 /// Runs the command. It succeeds if the group already exists, or if the group to delete does not exist.
-pub async fn run(args: &ConsumerGroupArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &ConsumerGroupCommand) -> Result<(), CommandError> {
+    match command {
         ConsumerGroupCommand::List(args) => {
             LISTING.print(&args.connection.rest()?.consumer_groups().await?, args.json)
         }

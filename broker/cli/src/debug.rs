@@ -56,13 +56,6 @@ In Kubernetes, add the logs of the pods:
 
 Logs can contain the ids and addresses of devices. The bundle itself does not.";
 
-#[derive(Clone, Debug, Args)]
-#[command(arg_required_else_help = true)]
-pub struct DebugArgs {
-    #[command(subcommand)]
-    pub command: DebugCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
 pub enum DebugCommand {
     /// Print the state of all nodes, without secrets
@@ -79,8 +72,8 @@ pub struct BundleArgs {
     pub admin: Option<String>,
 }
 
-pub async fn run(args: &DebugArgs) -> Result<(), CommandError> {
-    let DebugCommand::Bundle(args) = &args.command;
+pub async fn run(command: &DebugCommand) -> Result<(), CommandError> {
+    let DebugCommand::Bundle(args) = command;
     let selection = args.local.select()?;
     let mut bundle = Bundle::default();
     bundle.add("version", env!("CARGO_PKG_VERSION"));

@@ -37,14 +37,8 @@ Lock out a stolen device, and give it new keys:
 Simulate the device:
   ironhub device simulate dev1";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct DeviceArgs {
-    #[command(subcommand)]
-    pub command: DeviceCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum DeviceCommand {
     /// Create a device and print its connection string
     #[command(after_help = change::CREATE_EXAMPLES)]
@@ -132,8 +126,8 @@ pub struct DeleteArgs {
     pub confirmation: Confirmation,
 }
 
-pub async fn run(args: &DeviceArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &DeviceCommand) -> Result<(), CommandError> {
+    match command {
         DeviceCommand::Create(args) => change::create(args).await,
         DeviceCommand::Show(args) => show(args).await,
         DeviceCommand::List(args) => list::list(args).await,

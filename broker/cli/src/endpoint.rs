@@ -26,14 +26,8 @@ Create an event log, a webhook and a storage endpoint:
 
 Create a route to an endpoint: ironhub route create --help";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct EndpointArgs {
-    #[command(subcommand)]
-    pub command: EndpointCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum EndpointCommand {
     /// List endpoints and their delivery status
     #[command(after_help = LIST_EXAMPLES)]
@@ -42,8 +36,8 @@ pub enum EndpointCommand {
     #[command(after_help = SHOW_EXAMPLES)]
     Show(NamedArgs),
     /// Create an endpoint
-    #[command(after_help = EXAMPLES, arg_required_else_help = true)]
-    Create(CreateArgs),
+    #[command(subcommand, after_help = EXAMPLES)]
+    Create(Kind),
     /// Delete an endpoint and its undelivered messages
     #[command(after_help = DELETE_EXAMPLES)]
     Delete {
@@ -101,13 +95,6 @@ pub struct NamedArgs {
     pub name: String,
     #[command(flatten)]
     pub connection: ConnectionArgs,
-}
-
-#[derive(Clone, Debug, Args)]
-pub struct CreateArgs {
-    /// Type of the endpoint.
-    #[command(subcommand)]
-    pub kind: Kind,
 }
 
 /// Types of endpoints.
@@ -237,11 +224,11 @@ const LISTING: Listing<ListedEndpoint> = Listing {
     ),
 };
 
-pub async fn run(args: &EndpointArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &EndpointCommand) -> Result<(), CommandError> {
+    match command {
         EndpointCommand::List(args) => list(args).await,
         EndpointCommand::Show(args) => show(args).await,
-        EndpointCommand::Create(args) => create(&args.kind).await,
+        EndpointCommand::Create(kind) => create(kind).await,
         EndpointCommand::Delete { args, confirmation } => {
             let rest = args.connection.rest()?;
             confirmation.ask(hub::delete_endpoint(&rest, &args.name)).await?;

@@ -25,15 +25,9 @@ it does not contain keep their value.";
 /// The key of the consumer groups. They are in the same file, but are not settings.
 const CONSUMER_GROUPS: &str = "events.consumer_groups";
 
-/// Options of `hub`. All commands need a policy with all permissions, such as iothubowner.
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct HubArgs {
-    #[command(subcommand)]
-    pub command: HubCommand,
-}
-
+/// Subcommands of `hub`. All commands need a policy with all permissions, such as iothubowner.
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum HubCommand {
     /// Show the settings of the hub
     Show(ShowArgs),
@@ -76,8 +70,8 @@ pub struct ApplyArgs {
     pub confirmation: Confirmation,
 }
 
-pub async fn run(args: &HubArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &HubCommand) -> Result<(), CommandError> {
+    match command {
         HubCommand::Show(args) => show(args).await,
         HubCommand::Set(args) => {
             let settings = args.settings.iter().cloned();

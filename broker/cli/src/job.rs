@@ -26,14 +26,8 @@ List all jobs, and show the progress of one:
   ironhub job list
   ironhub job show lights";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct JobArgs {
-    #[command(subcommand)]
-    pub command: JobCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum JobCommand {
     /// List jobs, the newest first
     #[command(after_help = LIST_EXAMPLES)]
@@ -113,8 +107,8 @@ const LISTING: Listing<JobView> = Listing {
     empty_hint: None,
 };
 
-pub async fn run(args: &JobArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &JobCommand) -> Result<(), CommandError> {
+    match command {
         JobCommand::List(args) => list(args).await,
         JobCommand::Show(args) => {
             let rest = args.connection.rest()?;

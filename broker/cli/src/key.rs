@@ -34,15 +34,9 @@ Lock out the thief of the disk of node 3:
 `ironhub policy renew-key` renews the keys of shared access policies. docs/operations/keys.md
 explains each step.";
 
-/// Options of `key`. All commands need a policy with all permissions, such as iothubowner.
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct KeyArgs {
-    #[command(subcommand)]
-    pub command: KeyCommand,
-}
-
+/// Subcommands of `key`. All commands need a policy with all permissions, such as iothubowner.
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum KeyCommand {
     /// List all keys of the hub with their ages, and old keys that are still valid
     List(ListArgs),
@@ -166,8 +160,8 @@ pub struct LockOutArgs {
     pub list: ListArgs,
 }
 
-pub async fn run(args: &KeyArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &KeyCommand) -> Result<(), CommandError> {
+    match command {
         KeyCommand::List(args) => show(&args.connection.rest()?.keys().await?, args.json),
         KeyCommand::Renew(args) => change(args.key, "renew", &args.list).await,
         KeyCommand::Switch(args) => {

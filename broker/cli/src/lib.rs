@@ -86,43 +86,60 @@ pub enum Command {
     /// Show whether everything works
     Status(status::StatusArgs),
     /// Manage and simulate devices
-    Device(Box<device::DeviceArgs>),
+    #[command(subcommand)]
+    Device(Box<device::DeviceCommand>),
     /// Manage the modules of devices
-    Module(Box<module::ModuleArgs>),
+    #[command(subcommand)]
+    Module(Box<module::ModuleCommand>),
     /// Show the messages of devices as they arrive
     Events(events::EventsArgs),
     /// Find messages of devices, and show where they went
-    Message(message::MessageArgs),
+    #[command(subcommand)]
+    Message(message::MessageCommand),
     /// List and close the connections of devices
-    Connection(sessions::SessionArgs),
+    #[command(subcommand)]
+    Connection(sessions::SessionCommand),
     /// Show and update the twins of devices and modules
-    Twin(twin::TwinArgs),
+    #[command(subcommand)]
+    Twin(twin::TwinCommand),
     /// Query devices, modules and job results
     Query(query::QueryArgs),
     /// Call direct methods on devices
-    Method(method::MethodArgs),
+    #[command(subcommand)]
+    Method(method::MethodCommand),
     /// Send cloud-to-device messages and show their feedback
-    C2d(c2d::C2dArgs),
+    #[command(subcommand)]
+    C2d(c2d::C2dCommand),
     /// Manage jobs: update the twins of many devices, or call a method on them
-    Job(job::JobArgs),
+    #[command(subcommand)]
+    Job(job::JobCommand),
     /// Manage automatic device configurations
-    Configuration(Box<configuration::ConfigurationArgs>),
+    #[command(subcommand)]
+    Configuration(Box<configuration::ConfigurationCommand>),
     /// Let devices register themselves, and issue their certificates
-    Enrollment(Box<enrollment::EnrollmentArgs>),
+    #[command(subcommand)]
+    Enrollment(Box<enrollment::EnrollmentCommand>),
     /// Manage certificate authorities for devices
-    Ca(ca::CaArgs),
+    #[command(subcommand)]
+    Ca(ca::CaCommand),
     /// Show and change the settings of the hub
-    Hub(hub::HubArgs),
+    #[command(subcommand)]
+    Hub(hub::HubCommand),
     /// Manage shared access policies
-    Policy(policy::PolicyArgs),
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
     /// Show and renew the keys of the hub
-    Key(key::KeyArgs),
+    #[command(subcommand)]
+    Key(key::KeyCommand),
     /// Manage consumer groups
-    ConsumerGroup(consumer_group::ConsumerGroupArgs),
+    #[command(subcommand)]
+    ConsumerGroup(consumer_group::ConsumerGroupCommand),
     /// Manage message routes
-    Route(route::RouteArgs),
+    #[command(subcommand)]
+    Route(route::RouteCommand),
     /// Manage endpoints for message routes
-    Endpoint(endpoint::EndpointArgs),
+    #[command(subcommand)]
+    Endpoint(endpoint::EndpointCommand),
     /// Export all devices and modules to a file or blob container
     Export(Box<transfer::ExportArgs>),
     /// Import devices and modules from a file or blob container
@@ -131,24 +148,31 @@ pub enum Command {
     #[command(after_help = health::EXAMPLES)]
     Health(health::HealthArgs),
     /// Show the nodes of the hub and compare their data
-    Cluster(cluster::ClusterArgs),
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Prepare nodes of the hub for a restart
-    Node(cluster::NodeArgs),
+    #[command(subcommand)]
+    Node(cluster::NodeCommand),
     /// Choose which node leads
-    Partition(cluster::PartitionArgs),
+    #[command(subcommand)]
+    Partition(cluster::PartitionCommand),
     /// Show and change the log level while the hub runs
     LogLevel(log_level::LogLevelArgs),
     /// Collect information for problem reports
-    Debug(debug::DebugArgs),
+    #[command(subcommand)]
+    Debug(debug::DebugCommand),
     /// Manage containers, blobs and SAS URLs of the hub's own storage
-    Storage(storage::StorageArgs),
+    #[command(subcommand)]
+    Storage(storage::StorageCommand),
     /// Check adapters that connect devices of other protocols
-    Gateway(gateway::GatewayArgs),
+    #[command(subcommand)]
+    Gateway(gateway::GatewayCommand),
     /// Print the hub's connection strings as variables for a shell
     #[command(after_help = env::EXAMPLES)]
     Env(connection::LocalArgs),
     /// Save several hubs under names, and switch between them
-    Profile(profile::ProfileArgs),
+    #[command(subcommand)]
+    Profile(profile::ProfileCommand),
 }
 
 /// Errors of client commands.
@@ -189,37 +213,37 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
     match command {
         Command::Console(args) => finish(run_client(console::run(&args))),
         Command::Status(args) => finish(run_client(status::run(&args))),
-        Command::Message(args) => finish(run_client(message::run(&args))),
-        Command::Device(args) => finish(run_client(device::run(&args))),
-        Command::Module(args) => finish(run_client(module::run(&args))),
+        Command::Message(command) => finish(run_client(message::run(&command))),
+        Command::Device(command) => finish(run_client(device::run(&command))),
+        Command::Module(command) => finish(run_client(module::run(&command))),
         Command::Events(args) => finish(run_client(events::run(&args))),
-        Command::Connection(args) => finish(run_client(sessions::run(&args))),
+        Command::Connection(command) => finish(run_client(sessions::run(&command))),
         Command::LogLevel(args) => finish(run_client(log_level::run(&args))),
-        Command::Twin(args) => finish(run_client(twin::run(&args))),
+        Command::Twin(command) => finish(run_client(twin::run(&command))),
         Command::Query(args) => finish(run_client(query::run(&args))),
-        Command::Method(args) => finish(run_client(method::run(&args))),
-        Command::C2d(args) => finish(run_client(c2d::run(&args))),
-        Command::Configuration(args) => finish(run_client(configuration::run(&args))),
-        Command::Job(args) => finish(run_client(job::run(&args))),
-        Command::Enrollment(args) => finish(run_client(enrollment::run(&args))),
-        Command::Ca(args) => finish(run_client(ca::run(&args))),
-        Command::Hub(args) => finish(run_client(hub::run(&args))),
-        Command::Policy(args) => finish(run_client(policy::run(&args))),
-        Command::Key(args) => finish(run_client(key::run(&args))),
-        Command::ConsumerGroup(args) => finish(run_client(consumer_group::run(&args))),
-        Command::Route(args) => finish(run_client(route::run(&args))),
-        Command::Endpoint(args) => finish(run_client(endpoint::run(&args))),
+        Command::Method(command) => finish(run_client(method::run(&command))),
+        Command::C2d(command) => finish(run_client(c2d::run(&command))),
+        Command::Configuration(command) => finish(run_client(configuration::run(&command))),
+        Command::Job(command) => finish(run_client(job::run(&command))),
+        Command::Enrollment(command) => finish(run_client(enrollment::run(&command))),
+        Command::Ca(command) => finish(run_client(ca::run(&command))),
+        Command::Hub(command) => finish(run_client(hub::run(&command))),
+        Command::Policy(command) => finish(run_client(policy::run(&command))),
+        Command::Key(command) => finish(run_client(key::run(&command))),
+        Command::ConsumerGroup(command) => finish(run_client(consumer_group::run(&command))),
+        Command::Route(command) => finish(run_client(route::run(&command))),
+        Command::Endpoint(command) => finish(run_client(endpoint::run(&command))),
         Command::Export(args) => finish(run_client(transfer::export(&args))),
         Command::Import(args) => finish(run_client(transfer::import(&args))),
         Command::Health(args) => finish(run_client(health::run(&args))),
-        Command::Cluster(args) => finish(run_client(cluster::run_cluster(&args, recover))),
-        Command::Node(args) => finish(run_client(cluster::run_node(&args))),
-        Command::Partition(args) => finish(run_client(cluster::run_partition(&args))),
-        Command::Debug(args) => finish(run_client(debug::run(&args))),
-        Command::Gateway(args) => finish(run_client(gateway::run(&args))),
-        Command::Storage(args) => finish(run_client(storage::run(&args))),
+        Command::Cluster(command) => finish(run_client(cluster::run_cluster(&command, recover))),
+        Command::Node(command) => finish(run_client(cluster::run_node(&command))),
+        Command::Partition(command) => finish(run_client(cluster::run_partition(&command))),
+        Command::Debug(command) => finish(run_client(debug::run(&command))),
+        Command::Gateway(command) => finish(run_client(gateway::run(&command))),
+        Command::Storage(command) => finish(run_client(storage::run(&command))),
         Command::Env(args) => finish(env::run(&args)),
-        Command::Profile(args) => finish(profile::run(&args)),
+        Command::Profile(command) => finish(profile::run(&command)),
     }
 }
 

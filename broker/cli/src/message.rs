@@ -32,14 +32,8 @@ Show everything between a device and the hub: telemetry, twin changes, methods a
 The hub forgets a message that no endpoint stores any longer, unless its device was watched in the last ten minutes.
 `ironhub events` reads all messages of an event log without gaps.";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct MessageArgs {
-    #[command(subcommand)]
-    pub command: MessageCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum MessageCommand {
     /// List the newest messages in all endpoints
     #[command(after_help = EXAMPLES)]
@@ -97,8 +91,8 @@ pub struct WatchArgs {
     pub connection: ConnectionArgs,
 }
 
-pub async fn run(args: &MessageArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &MessageCommand) -> Result<(), CommandError> {
+    match command {
         MessageCommand::List(args) => print_list(args).await,
         MessageCommand::Trace(args) => trace(args).await,
         MessageCommand::Watch(args) => watch(args).await,

@@ -27,14 +27,8 @@ const EXAMPLES: &str = "\
 Call a direct method and print the response:
   ironhub method invoke reboot dev1 --payload '{\"delay\":5}'";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct MethodArgs {
-    #[command(subcommand)]
-    pub command: MethodCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum MethodCommand {
     /// Call a direct method on one or more devices
     #[command(after_help = INVOKE_EXAMPLES)]
@@ -86,8 +80,8 @@ struct MethodCall<'a> {
     response: Result<MethodResult, ClientError>,
 }
 
-pub async fn run(args: &MethodArgs) -> Result<(), CommandError> {
-    let MethodCommand::Invoke(args) = &args.command;
+pub async fn run(command: &MethodCommand) -> Result<(), CommandError> {
+    let MethodCommand::Invoke(args) = command;
     let rest = args.connection.rest()?;
     let progress = progress(args.ids.len());
     let request = MethodRequest {

@@ -29,14 +29,8 @@ Use its twin and its methods:
 
 A module is disabled together with its device.";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct ModuleArgs {
-    #[command(subcommand)]
-    pub command: ModuleCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum ModuleCommand {
     /// Create a module and print its connection string
     #[command(after_help = EXAMPLES)]
@@ -115,8 +109,8 @@ const LISTING: Listing<Module> = Listing {
     empty_hint: Some("No modules. Create one: ironhub module create DEVICE MODULE"),
 };
 
-pub async fn run(args: &ModuleArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &ModuleCommand) -> Result<(), CommandError> {
+    match command {
         ModuleCommand::Create { id, authentication, json, connection } => {
             let mut credentials = Credentials::default();
             authentication.apply(&mut credentials)?;

@@ -25,15 +25,9 @@ Create a policy for a program that reads twins and calls methods, and show its c
 Create a token that is valid for one day:
   ironhub policy sas backend --ttl 24h";
 
-/// Options of `policy`. All commands need a policy with all permissions, such as iothubowner.
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct PolicyArgs {
-    #[command(subcommand)]
-    pub command: PolicyCommand,
-}
-
+/// Subcommands of `policy`. All commands need a policy with all permissions, such as iothubowner.
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum PolicyCommand {
     /// List shared access policies
     List(ListArgs),
@@ -163,8 +157,8 @@ const LISTING: Listing<PolicyResource> = Listing {
     empty_hint: None,
 };
 
-pub async fn run(args: &PolicyArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &PolicyCommand) -> Result<(), CommandError> {
+    match command {
         PolicyCommand::List(args) => {
             LISTING.print(&args.connection.rest()?.policies().await?, args.json)
         }

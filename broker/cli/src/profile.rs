@@ -28,14 +28,8 @@ Show which hub commands use, and why:
 The first of these that names a hub decides: flags, variables, the profile of `profile use`, ./data.
 Profiles are stored in ~/.config/ironhub/profiles.toml, which only you can read.";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct ProfileArgs {
-    #[command(subcommand)]
-    pub command: ProfileCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum ProfileCommand {
     /// Save the hub that the flags or variables select
     Create(CreateArgs),
@@ -109,8 +103,8 @@ const LISTING: Listing<ListedProfile> = Listing {
     empty_hint: Some("No profiles. Create one: ironhub profile create NAME --data-dir DIR"),
 };
 
-pub fn run(args: &ProfileArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub fn run(command: &ProfileCommand) -> Result<(), CommandError> {
+    match command {
         ProfileCommand::Create(args) => create(args),
         ProfileCommand::List { json } => list(*json),
         ProfileCommand::Use { name, .. } => set_current(name.as_deref()),

@@ -24,14 +24,8 @@ Send alarms to a separate event log, and all other messages to the built-in endp
 Test which routes a message matches:
   ironhub route test --property level=high";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct RouteArgs {
-    #[command(subcommand)]
-    pub command: RouteCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum RouteCommand {
     /// List routes
     #[command(after_help = LIST_EXAMPLES)]
@@ -200,8 +194,8 @@ const LISTING: Listing<RouteView> = Listing {
     empty_hint: None,
 };
 
-pub async fn run(args: &RouteArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &RouteCommand) -> Result<(), CommandError> {
+    match command {
         RouteCommand::List(args) => list(args).await,
         RouteCommand::Show(args) => show(args).await,
         RouteCommand::Set(args) => set(args).await,

@@ -23,14 +23,8 @@ Close the connection of a device, or of one of its modules:
 Most devices connect again at once. To keep one out, disable it.
 Devices that use HTTPS log in with each request, and are not listed.";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct SessionArgs {
-    #[command(subcommand)]
-    pub command: SessionCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum SessionCommand {
     /// List connected devices and modules with address, protocol and time
     #[command(after_help = EXAMPLES)]
@@ -75,8 +69,8 @@ const LISTING: Listing<Connection> = Listing {
 };
 
 /// Runs the command. Disconnecting succeeds if the device is registered but not connected.
-pub async fn run(args: &SessionArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &SessionCommand) -> Result<(), CommandError> {
+    match command {
         SessionCommand::List(args) => {
             let mut connections =
                 args.connection.rest()?.connections(args.device.as_deref()).await?;

@@ -34,14 +34,8 @@ Create a URL that permits reading from a container for one day:
 For everything else, use a client for Azure Blob Storage with the connection string in
 DIR/hub.env.";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct StorageArgs {
-    #[command(subcommand)]
-    pub command: StorageCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum StorageCommand {
     /// Create, list and delete containers
     #[command(subcommand, after_help = containers::CONTAINER_EXAMPLES)]
@@ -105,8 +99,8 @@ pub struct SasArgs {
     pub local: LocalArgs,
 }
 
-pub async fn run(args: &StorageArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &StorageCommand) -> Result<(), CommandError> {
+    match command {
         StorageCommand::Container(command) => containers::run_container(command).await,
         StorageCommand::Blob(command) => containers::run_blob(command).await,
         StorageCommand::Sas(args) => sas(args, now()),

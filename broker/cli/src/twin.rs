@@ -18,14 +18,8 @@ Show the tags, desired and reported properties of a device:
 Update desired properties; the device receives them immediately, or when it connects:
   ironhub twin update dev1 --desired '{\"interval\":10}'";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct TwinArgs {
-    #[command(subcommand)]
-    pub command: TwinCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
+#[command(after_help = EXAMPLES)]
 pub enum TwinCommand {
     /// Show tags, desired and reported properties
     #[command(after_help = SHOW_EXAMPLES)]
@@ -97,8 +91,8 @@ pub struct UpdateArgs {
     pub connection: ConnectionArgs,
 }
 
-pub async fn run(args: &TwinArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &TwinCommand) -> Result<(), CommandError> {
+    match command {
         TwinCommand::Show(args) => {
             let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };

@@ -32,7 +32,7 @@ struct Batch {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct KeysArgs {
+pub struct KeysArgs {
     /// Id of the enrollment group
     #[arg(value_name = "GROUP")]
     group: String,
@@ -43,7 +43,7 @@ pub(super) struct KeysArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct RequestArgs {
+pub struct RequestArgs {
     #[command(flatten)]
     batch: Batch,
     /// Folder for the files ID.key and ID.csr

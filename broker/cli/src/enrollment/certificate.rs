@@ -20,7 +20,7 @@ Close the connection of a device, and refuse its certificates:
   ironhub enrollment certificate revoke sn-001";
 
 #[derive(Clone, Debug, Subcommand)]
-pub(super) enum CertificateCommand {
+pub enum CertificateCommand {
     /// Create private keys and certificate requests for devices, without a hub
     Request(RequestArgs),
     /// List the last certificates of a device
@@ -32,7 +32,7 @@ pub(super) enum CertificateCommand {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ListArgs {
+pub struct ListArgs {
     /// Print a JSON array
     #[arg(long)]
     json: bool,
@@ -41,7 +41,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct RevokeArgs {
+pub struct RevokeArgs {
     /// Serial number of the certificate [default: all]
     #[arg(long, value_name = "HEX")]
     serial: Option<String>,

@@ -21,7 +21,7 @@ Link a hub of Ironhub or Azure, and send the devices of a group there:
 The policy in the connection string needs RegistryRead, RegistryWrite and ServiceConnect.";
 
 #[derive(Clone, Debug, Subcommand)]
-pub(super) enum HubCommand {
+pub enum HubCommand {
     /// Link a hub, or replace its key or weight
     Create(CreateArgs),
     /// List the linked hubs
@@ -31,7 +31,7 @@ pub(super) enum HubCommand {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct CreateArgs {
+pub struct CreateArgs {
     /// Connection string of the other hub, or - for standard input
     #[arg(value_name = "OTHER_HUB")]
     other: String,
@@ -43,7 +43,7 @@ pub(super) struct CreateArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct DeleteArgs {
+pub struct DeleteArgs {
     /// Host name of the other hub
     #[arg(value_name = "HOST")]
     host: String,

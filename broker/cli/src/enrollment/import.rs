@@ -29,7 +29,7 @@ are not linked are removed from the records, so that their devices are assigned 
 const ALREADY_EXISTS: u32 = 409_201;
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ImportArgs {
+pub struct ImportArgs {
     /// File with JSON, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,

@@ -9,7 +9,7 @@ mod record;
 mod registration;
 mod status;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use ironhub_client::RestClient;
 use ironhub_client::provisioning::Collection;
 use serde::Serialize;
@@ -30,15 +30,9 @@ Show the host name and the ID scope that devices need, and why devices were refu
   ironhub enrollment status
   ironhub enrollment log";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES, arg_required_else_help = true)]
-pub struct EnrollmentArgs {
-    #[command(subcommand)]
-    command: EnrollmentCommand,
-}
-
 #[derive(Clone, Debug, Subcommand)]
-enum EnrollmentCommand {
+#[command(after_help = EXAMPLES)]
+pub enum EnrollmentCommand {
     #[command(flatten)]
     Individual(record::RecordCommand),
     /// Manage enrollment groups, which accept many devices
@@ -65,8 +59,8 @@ enum EnrollmentCommand {
     Hub(hub::HubCommand),
 }
 
-pub async fn run(args: &EnrollmentArgs) -> Result<(), CommandError> {
-    match &args.command {
+pub async fn run(command: &EnrollmentCommand) -> Result<(), CommandError> {
+    match command {
         EnrollmentCommand::Individual(command) => {
             record::run(Collection::Enrollments, command).await
         }

@@ -26,7 +26,7 @@ Refuse further registrations. Devices that have registered can still connect:
   ironhub enrollment group disable sensors";
 
 #[derive(Clone, Debug, Subcommand)]
-pub(super) enum RecordCommand {
+pub enum RecordCommand {
     /// Create an enrollment. For one device with keys, print the primary key
     Create(ChangeArgs),
     /// Show an enrollment as JSON
@@ -59,7 +59,7 @@ pub(super) enum RecordCommand {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct IdArgs {
+pub struct IdArgs {
     /// Registration id of the device, or id of the group
     #[arg(value_name = "ID")]
     pub(super) id: String,
@@ -68,7 +68,7 @@ pub(super) struct IdArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ChangeArgs {
+pub struct ChangeArgs {
     #[command(flatten)]
     options: EnrollmentOptions,
     #[command(flatten)]
@@ -76,7 +76,7 @@ pub(super) struct ChangeArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ShowArgs {
+pub struct ShowArgs {
     /// Include the keys
     #[arg(long)]
     keys: bool,

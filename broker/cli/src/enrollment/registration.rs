@@ -13,7 +13,7 @@ use crate::output::print_json;
 use crate::resource::{self, Listing, allow_missing, report_deletion};
 
 #[derive(Clone, Debug, Subcommand)]
-pub(super) enum RegistrationCommand {
+pub enum RegistrationCommand {
     /// List registrations
     List(ListArgs),
     /// Show a registration as JSON
@@ -23,7 +23,7 @@ pub(super) enum RegistrationCommand {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct ListArgs {
+pub struct ListArgs {
     /// Only the registrations of this enrollment group
     #[arg(long, value_name = "ID")]
     group: Option<String>,
@@ -32,7 +32,7 @@ pub(super) struct ListArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct DeleteArgs {
+pub struct DeleteArgs {
     /// Also delete the device with its twin, if it is in this hub
     #[arg(long)]
     with_device: bool,

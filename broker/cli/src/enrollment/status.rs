@@ -8,7 +8,7 @@ use crate::resource::{ListArgs, Listing};
 use crate::{CommandError, hint};
 
 #[derive(Clone, Debug, Args)]
-pub(super) struct LogArgs {
+pub struct LogArgs {
     /// Registration id [default: all]
     #[arg(value_name = "ID")]
     id: Option<String>,

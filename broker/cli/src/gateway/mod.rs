@@ -19,13 +19,6 @@ Check the line adapter, which needs no device program because it speaks the same
 Check the CoAP adapter:
   ironhub gateway check -- python3 deploy/gateway/coap_device.py coap://localhost";
 
-#[derive(Clone, Debug, Args)]
-pub struct GatewayArgs {
-    /// The subcommand.
-    #[command(subcommand)]
-    pub command: GatewayCommand,
-}
-
 /// Subcommands of `ironhub gateway`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum GatewayCommand {
@@ -49,8 +42,8 @@ pub struct CheckArgs {
     pub connection: ConnectionArgs,
 }
 
-pub async fn run(args: &GatewayArgs) -> Result<(), CommandError> {
-    let GatewayCommand::Check(args) = &args.command;
+pub async fn run(command: &GatewayCommand) -> Result<(), CommandError> {
+    let GatewayCommand::Check(args) = command;
     let hub = HubConnection::find(&args.connection)?;
     let rest = hub.rest();
     let (id, identity) = match &args.device {
