@@ -3,6 +3,7 @@
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_api::replies::identities::Connection;
+use ironhub_client::Target;
 
 use super::CommandError;
 use super::connection::ConnectionArgs;
@@ -79,7 +80,8 @@ pub async fn run(command: &SessionCommand) -> Result<(), CommandError> {
         }
         SessionCommand::Disconnect(DisconnectArgs { id, connection }) => {
             let (device, module) = id.split_once('/').unzip();
-            if connection.rest()?.disconnect(device.unwrap_or(id), module).await? {
+            let target = Target { device: device.unwrap_or(id), module };
+            if connection.rest()?.disconnect(target).await? {
                 eprintln!("disconnected {id}");
             } else {
                 eprintln!("{id} is not connected");

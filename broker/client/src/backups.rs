@@ -7,7 +7,7 @@ use hyper::{Method, StatusCode};
 use ironhub_api::replies::backups::NewBackup;
 
 use super::http::{HttpClient, UNLIMITED};
-use super::rest::{Call, RESPONSE_TIMEOUT, header_text, refusal};
+use super::rest::{Call, RESPONSE_TIMEOUT, read_refusal};
 use super::tls::HttpsListener;
 use super::{ClientError, RestClient};
 
@@ -68,10 +68,7 @@ impl BackupReader {
         match head.status {
             StatusCode::OK => Ok(Some(body)),
             StatusCode::NO_CONTENT => Ok(None),
-            status => {
-                let name = header_text(&head.headers, "iothub-errorcode").unwrap_or_default();
-                Err(refusal(status.as_u16(), &name, &body))
-            }
+            _ => Err(read_refusal(&head, &body)),
         }
     }
 

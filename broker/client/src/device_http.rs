@@ -3,13 +3,15 @@
 
 use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{AUTHORIZATION, ETAG, HOST, HeaderName, HeaderValue};
+use hyper::header::{AUTHORIZATION, HOST, HeaderName, HeaderValue};
 use hyper::http::response::Parts;
 use hyper::{Method, Request, StatusCode};
 
 use super::http::{HttpClient, UNLIMITED};
 use super::percent::encode;
-use super::rest::{API_VERSION, RESPONSE_TIMEOUT, header_text, refusal};
+use super::rest::{
+    API_VERSION, RESPONSE_TIMEOUT, header_text, parse_header, read_etag, read_refusal,
+};
 use super::tls::{Address, HttpsListener, Trust};
 use super::{ClientError, DeviceConnectionString};
 
@@ -55,7 +57,7 @@ impl DeviceHttp {
         let mut request = self.request(Method::POST, "events", "")?;
         let headers = request.headers_mut();
         for (name, value) in system {
-            let (name, value) = header(name, value)?;
+            let (name, value) = parse_header(name, value)?;
             headers.append(name, value);
         }
         for (name, value) in properties {
@@ -73,10 +75,7 @@ impl DeviceHttp {
         if head.status == StatusCode::NO_CONTENT {
             return Ok(None);
         }
-        let lock = header_text(&head.headers, ETAG.as_str())
-            .unwrap_or_default()
-            .trim_matches('"')
-            .to_owned();
+        let lock = read_etag(&head.headers);
         if lock.is_empty() {
             return Err(self.http.connector().bad_reply("ETag of the message is missing"));
         }
@@ -124,24 +123,11 @@ impl DeviceHttp {
     ) -> Result<(Parts, Bytes), ClientError> {
         let reply = self.http.fetch(request, RESPONSE_BYTES_MAX, RESPONSE_TIMEOUT).await?;
         let (head, body) = reply.into_parts();
-        if head.status.is_success() {
-            return Ok((head, body));
-        }
-        let name = header_text(&head.headers, "iothub-errorcode").unwrap_or_default();
-        Err(refusal(head.status.as_u16(), &name, &body))
+        if head.status.is_success() { Ok((head, body)) } else { Err(read_refusal(&head, &body)) }
     }
 }
 
 /// Returns the header for an application property. HTTP headers support only visible ASCII characters.
 pub fn property_header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), ClientError> {
-    header(&format!("{PROPERTY_PREFIX}{name}"), value)
-}
-
-fn header(name: &str, value: &str) -> Result<(HeaderName, HeaderValue), ClientError> {
-    let part = match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
-        (Ok(name), Ok(value)) if value.to_str().is_ok() => return Ok((name, value)),
-        (Ok(_), _) => "value",
-        (Err(_), _) => "name",
-    };
-    Err(ClientError::Header { name: name.to_owned(), part })
+    parse_header(&format!("{PROPERTY_PREFIX}{name}"), value)
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::percent::encode;
 use super::rest::{Call, device_path};
-use super::{ClientError, RestClient};
+use super::{ClientError, RestClient, Target};
 
 impl RestClient {
     /// The newest `top` entries of a device and its modules.
@@ -24,9 +24,8 @@ impl RestClient {
         address: Option<IpAddr>,
         top: u16,
     ) -> Result<DeviceLogPage, ClientError> {
-        let address = address.map(|address| format!("&address={}", encode(&address.to_string())));
-        let path = format!("/deviceLog?top={top}{}", address.unwrap_or_default());
-        self.fetch(Call::new(Method::GET, path)).await
+        let call = Call::new(Method::GET, format!("/deviceLog?top={top}"));
+        self.fetch(call.parameter("address", address)).await
     }
 
     /// The connections of a device and its modules, or else those of all devices, from all pages.
@@ -42,13 +41,8 @@ impl RestClient {
     }
 
     /// Closes the connection of a device or module. Returns whether it had one.
-    pub async fn disconnect(
-        &self,
-        device: &str,
-        module: Option<&str>,
-    ) -> Result<bool, ClientError> {
-        let module = module.map(|module| format!("/modules/{}", encode(module)));
-        let path = format!("{}{}/disconnect", device_path(device), module.unwrap_or_default());
+    pub async fn disconnect(&self, target: Target<'_>) -> Result<bool, ClientError> {
+        let path = target.path("devices") + "/disconnect";
         Ok(self.fetch::<DisconnectResult>(Call::new(Method::POST, path)).await?.was_connected)
     }
 

@@ -5,7 +5,6 @@ use ironhub_api::replies::identities::{Device, Identity, Module};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::percent::encode;
 use super::rest::{Call, device_path};
 use super::{ClientError, RestClient, Target};
 
@@ -15,7 +14,7 @@ impl RestClient {
         &self,
         target: Target<'_>,
     ) -> Result<Identity<D>, ClientError> {
-        self.fetch(Call::new(Method::GET, path(target))).await
+        self.fetch(Call::new(Method::GET, target.path("devices"))).await
     }
 
     /// Creates a device or module, or replaces it if it still has this ETag. Returns the new identity.
@@ -25,13 +24,15 @@ impl RestClient {
         identity: &Value,
         etag: Option<&str>,
     ) -> Result<Identity<D>, ClientError> {
-        let call = Call::new(Method::PUT, path(target)).if_match(etag).json(identity);
+        let call = Call::new(Method::PUT, target.path("devices")).if_match(etag).json(identity);
         self.fetch(call).await
     }
 
     /// Deletes a device or module, with any ETag.
     pub async fn delete_identity(&self, target: Target<'_>) -> Result<(), ClientError> {
-        self.call(Call::new(Method::DELETE, path(target)).if_match(Some("*"))).await.map(drop)
+        self.call(Call::new(Method::DELETE, target.path("devices")).if_match(Some("*")))
+            .await
+            .map(drop)
     }
 
     /// Returns a device.
@@ -50,19 +51,12 @@ impl RestClient {
         top: usize,
         after: Option<&str>,
     ) -> Result<Vec<Device>, ClientError> {
-        let after = after.map(|id| format!("&after={}", encode(id))).unwrap_or_default();
-        self.fetch(Call::new(Method::GET, format!("/devices?top={top}{after}"))).await
+        let call = Call::new(Method::GET, format!("/devices?top={top}"));
+        self.fetch(call.parameter("after", after)).await
     }
 
     /// Lists the modules of a device.
     pub async fn modules(&self, device: &str) -> Result<Vec<Module>, ClientError> {
         self.fetch(Call::new(Method::GET, format!("{}/modules", device_path(device)))).await
-    }
-}
-
-fn path(target: Target<'_>) -> String {
-    match target.module {
-        Some(module) => format!("{}/modules/{}", device_path(target.device), encode(module)),
-        None => device_path(target.device),
     }
 }

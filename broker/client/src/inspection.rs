@@ -3,7 +3,6 @@
 use hyper::Method;
 use ironhub_api::replies::inspection::{C2dQueue, DeviceActivity, MessagePage, MessageTrace};
 use ironhub_api::replies::status::HubStatus;
-use serde::de::DeserializeOwned;
 
 use super::percent::encode;
 use super::rest::{Call, device_path};
@@ -21,7 +20,8 @@ impl RestClient {
         device: &str,
         after: Option<&str>,
     ) -> Result<DeviceActivity, ClientError> {
-        self.get_json(format!("{}/activity", device_path(device)), &[("after", after)]).await
+        let call = Call::new(Method::GET, format!("{}/activity", device_path(device)));
+        self.fetch(call.parameter("after", after)).await
     }
 
     /// One page of stored messages, the newest first. `before` is this member of the previous page.
@@ -31,8 +31,8 @@ impl RestClient {
         message_id: Option<&str>,
         before: Option<&str>,
     ) -> Result<MessagePage, ClientError> {
-        let query = [("deviceId", device), ("messageId", message_id), ("before", before)];
-        self.get_json("/messages".into(), &query).await
+        let call = Call::new(Method::GET, "/messages").parameter("deviceId", device);
+        self.fetch(call.parameter("messageId", message_id).parameter("before", before)).await
     }
 
     /// A message with the results of its routes and deliveries.
@@ -41,23 +41,12 @@ impl RestClient {
         device: &str,
         key: &str,
     ) -> Result<MessageTrace, ClientError> {
-        self.get_json(format!("{}/traces/{}", device_path(device), encode(key)), &[]).await
+        let path = format!("{}/traces/{}", device_path(device), encode(key));
+        self.fetch(Call::new(Method::GET, path)).await
     }
 
     /// The messages in the cloud-to-device queue of a device.
     pub async fn list_c2d(&self, device: &str) -> Result<C2dQueue, ClientError> {
-        self.get_json(format!("{}/commands", device_path(device)), &[]).await
-    }
-
-    async fn get_json<T: DeserializeOwned>(
-        &self,
-        mut path: String,
-        query: &[(&str, Option<&str>)],
-    ) -> Result<T, ClientError> {
-        for (name, value) in query.iter().filter_map(|(name, value)| Some((name, (*value)?))) {
-            let separator = if path.contains('?') { '&' } else { '?' };
-            path += &format!("{separator}{name}={}", encode(value));
-        }
-        self.fetch(Call::new(Method::GET, path)).await
+        self.fetch(Call::new(Method::GET, format!("{}/commands", device_path(device)))).await
     }
 }

@@ -25,18 +25,13 @@ impl RestClient {
         job_type: Option<&str>,
         status: Option<&str>,
     ) -> Result<Vec<JobView>, ClientError> {
-        let mut path = "/jobs/v2/query?".to_owned();
-        for (name, value) in [("jobType", job_type), ("jobStatus", status)] {
-            if let Some(value) = value {
-                path += &format!("{name}={}&", encode(value));
-            }
-        }
-        let path = path.trim_end_matches(['?', '&']);
         let mut jobs = Vec::new();
         let mut continuation = None;
         loop {
-            let (page, next) =
-                self.fetch_page(Call::new(Method::GET, path), continuation.as_deref()).await?;
+            let call = Call::new(Method::GET, "/jobs/v2/query")
+                .parameter("jobType", job_type)
+                .parameter("jobStatus", status);
+            let (page, next) = self.fetch_page(call, continuation.as_deref()).await?;
             jobs.extend(page);
             continuation = next;
             if continuation.is_none() {

@@ -5,7 +5,7 @@ use hyper::Method;
 use ironhub_api::replies::identities::PurgeResult;
 use ironhub_domain::notice::FeedbackRecord;
 
-use super::rest::{Call, device_path};
+use super::rest::{Call, device_path, read_etag};
 use super::{ClientError, RestClient};
 
 const FEEDBACK_PATH: &str = "/messages/serviceBound/feedback";
@@ -57,7 +57,7 @@ impl RestClient {
         let response = self.call(Call::new(Method::GET, FEEDBACK_PATH)).await?;
         let records: Option<_> =
             serde_json::from_value(response.json).map_err(|error| self.bad_reply(error))?;
-        Ok(records.map(|records| FeedbackBatch { lock: response.etag, records }))
+        Ok(records.map(|records| FeedbackBatch { lock: read_etag(&response.headers), records }))
     }
 
     /// Completes a batch, which deletes it from the hub.

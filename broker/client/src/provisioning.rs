@@ -51,10 +51,8 @@ impl RestClient {
         group: Option<&str>,
         top: usize,
     ) -> Result<AttemptLog, ClientError> {
-        let id = id.map(|id| format!("&registrationId={}", encode(id))).unwrap_or_default();
-        let group =
-            group.map(|id| format!("&enrollmentGroupId={}", encode(id))).unwrap_or_default();
-        self.fetch(Call::new(Method::GET, format!("/provisioning/log?top={top}{id}{group}"))).await
+        let call = Call::new(Method::GET, format!("/provisioning/log?top={top}"));
+        self.fetch(call.parameter("registrationId", id).parameter("enrollmentGroupId", group)).await
     }
 
     /// Returns an enrollment or group without its keys.
@@ -131,18 +129,14 @@ impl RestClient {
         id: &str,
         serial: Option<&str>,
     ) -> Result<RegistrationView, ClientError> {
-        let query =
-            serial.map(|serial| format!("?serialNumber={}", encode(serial))).unwrap_or_default();
-        let path = format!("{}/revoke{query}", Collection::Registrations.path(id));
-        self.fetch(Call::new(Method::POST, path)).await
+        let call = Call::new(Method::POST, Collection::Registrations.path(id) + "/revoke");
+        self.fetch(call.parameter("serialNumber", serial)).await
     }
 
     /// Returns the certificate of the authority that issues device certificates, in PEM.
     pub async fn device_authority(&self) -> Result<String, ClientError> {
-        Ok(self
-            .fetch::<AuthorityPem>(Call::new(Method::GET, "/provisioning/authority"))
-            .await?
-            .certificate)
+        let call = Call::new(Method::GET, "/provisioning/authority");
+        Ok(self.fetch::<AuthorityPem>(call).await?.certificate)
     }
 
     /// Lists the linked hubs, without their keys.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, ETAG, HOST, HeaderName, HeaderValue, IF_MATCH};
+use hyper::http::response::Parts;
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -55,6 +56,15 @@ impl Call {
         self
     }
 
+    /// Adds a parameter to the query, if it has a value.
+    pub(super) fn parameter(mut self, name: &str, value: Option<impl ToString>) -> Self {
+        if let Some(value) = value {
+            let separator = if self.path.contains('?') { '&' } else { '?' };
+            self.path += &format!("{separator}{name}={}", encode(&value.to_string()));
+        }
+        self
+    }
+
     /// Adds `If-Match` with this ETag, which can be `*`.
     pub(super) fn if_match(self, etag: Option<&str>) -> Self {
         match etag.map(|etag| etag.trim_matches('"')) {
@@ -71,8 +81,6 @@ impl Call {
 
 /// A response of the service API.
 pub(super) struct ApiResponse {
-    /// ETag without quotes; empty if it is missing.
-    pub etag: String,
     /// All headers.
     pub headers: HeaderMap,
     /// Response body; `Null` if it is empty.
@@ -123,24 +131,18 @@ impl RestClient {
     pub(super) fn request(&self, call: Call) -> Result<Request<Full<Bytes>>, ClientError> {
         let ServiceConnectionString { host, policy, key, .. } = &self.account;
         let token = token(host, policy, key, KeyForm::Decoded, expiry_from_now())?;
-        let path = call.path;
-        let separator = if path.contains('?') { '&' } else { '?' };
+        let call = call.parameter("api-version", Some(API_VERSION));
         let mut request = Request::builder()
             .method(call.method)
-            .uri(format!("{path}{separator}api-version={API_VERSION}"))
+            .uri(call.path)
             .header(HOST, host)
             .header(AUTHORIZATION, token);
         if let Some(id) = &self.hub_id {
             request = request.header(HUB_ID_HEADER, id);
         }
         for (name, value) in call.headers {
-            let header_name = HeaderName::try_from(&name)
-                .map_err(|_| ClientError::Header { name: name.clone(), part: "name" })?;
-            let value = HeaderValue::try_from(value)
-                .ok()
-                .filter(|value| value.to_str().is_ok())
-                .ok_or(ClientError::Header { name, part: "value" })?;
-            request = request.header(header_name, value);
+            let (name, value) = parse_header(&name, &value)?;
+            request = request.header(name, value);
         }
         request
             .body(Full::new(call.body))
@@ -153,17 +155,14 @@ impl RestClient {
             return Err(ClientError::OtherHub { address: self.address.connect_to.clone() });
         }
         if !head.status.is_success() {
-            let name = head.headers.get("iothub-errorcode").and_then(|value| value.to_str().ok());
-            return Err(refusal(head.status.as_u16(), name.unwrap_or_default(), &text));
+            return Err(read_refusal(&head, &text));
         }
-        let etag = head.headers.get(ETAG).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let etag = etag.trim_matches('"').to_owned();
         let json = if text.is_empty() {
             Value::Null
         } else {
             serde_json::from_slice(&text).map_err(|error| self.bad_reply(error))?
         };
-        Ok(ApiResponse { etag, headers: head.headers, json })
+        Ok(ApiResponse { headers: head.headers, json })
     }
 
     pub(super) fn bad_reply(&self, reason: impl ToString) -> ClientError {
@@ -175,8 +174,14 @@ pub(super) fn device_path(id: &str) -> String {
     format!("/devices/{}", encode(id))
 }
 
-/// Creates the error for a response. The message is the text after the error code in `Message`.
-pub(super) fn refusal(status: u16, name: &str, body: &[u8]) -> ClientError {
+/// Creates the error for a response.
+pub(super) fn read_refusal(head: &Parts, body: &[u8]) -> ClientError {
+    let name = header_text(&head.headers, "iothub-errorcode").unwrap_or_default();
+    refusal(head.status.as_u16(), &name, body)
+}
+
+/// The message is the text after the error code in `Message`.
+fn refusal(status: u16, name: &str, body: &[u8]) -> ClientError {
     let json: Option<Value> = serde_json::from_slice(body).ok();
     // The operations of provisioning write the name in lower case.
     let message =
@@ -199,6 +204,23 @@ fn plain_text(text: &str) -> String {
 
 pub(super) fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
     Some(headers.get(name)?.to_str().ok()?.to_owned())
+}
+
+/// Returns the ETag without quotes; empty if it is missing.
+pub(super) fn read_etag(headers: &HeaderMap) -> String {
+    header_text(headers, ETAG.as_str()).unwrap_or_default().trim_matches('"').to_owned()
+}
+
+pub(super) fn parse_header(
+    name: &str,
+    value: &str,
+) -> Result<(HeaderName, HeaderValue), ClientError> {
+    let part = match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+        (Ok(name), Ok(value)) if value.to_str().is_ok() => return Ok((name, value)),
+        (Ok(_), _) => "value",
+        (Err(_), _) => "name",
+    };
+    Err(ClientError::Header { name: name.to_owned(), part })
 }
 
 #[cfg(test)]

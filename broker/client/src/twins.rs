@@ -25,6 +25,12 @@ impl<'a> Target<'a> {
     pub fn device(id: &'a str) -> Self {
         Self { device: id, module: None }
     }
+
+    /// The path in a collection: `devices` or `twins`.
+    pub(super) fn path(self, collection: &str) -> String {
+        let module = self.module.map(|module| format!("/modules/{}", encode(module)));
+        format!("/{collection}/{}{}", encode(self.device), module.unwrap_or_default())
+    }
 }
 
 impl fmt::Display for Target<'_> {
@@ -52,7 +58,7 @@ pub struct MethodRequest {
 impl RestClient {
     /// Returns a twin.
     pub async fn twin(&self, target: Target<'_>) -> Result<Value, ClientError> {
-        self.fetch(Call::new(Method::GET, twin_path(target))).await
+        self.fetch(Call::new(Method::GET, target.path("twins"))).await
     }
 
     /// Merges the patch into a twin, or replaces the given sections with `replace`. With `etag`, the update fails if the
@@ -65,7 +71,7 @@ impl RestClient {
         etag: Option<&str>,
     ) -> Result<Value, ClientError> {
         let method = if replace { Method::PUT } else { Method::PATCH };
-        let call = Call::new(method, twin_path(target)).if_match(etag).json(patch);
+        let call = Call::new(method, target.path("twins")).if_match(etag).json(patch);
         self.fetch(call).await
     }
 
@@ -83,17 +89,9 @@ impl RestClient {
         if let Some(payload) = &request.payload {
             body["payload"] = payload.clone();
         }
-        let mut call =
-            Call::new(Method::POST, format!("{}/methods", twin_path(target))).json(&body);
+        let mut call = Call::new(Method::POST, target.path("twins") + "/methods").json(&body);
         call.wait_time = request.response_timeout + request.connect_timeout;
         self.fetch(call).await
-    }
-}
-
-fn twin_path(target: Target<'_>) -> String {
-    match target.module {
-        Some(module) => format!("/twins/{}/modules/{}", encode(target.device), encode(module)),
-        None => format!("/twins/{}", encode(target.device)),
     }
 }
 
@@ -103,7 +101,7 @@ mod tests {
 
     #[test]
     fn module_twins_are_below_their_device() {
-        let path = |module| twin_path(Target { device: "a#b", module });
+        let path = |module| Target { device: "a#b", module }.path("twins");
         assert_eq!(path(None), "/twins/a%23b");
         assert_eq!(path(Some("m/1")), "/twins/a%23b/modules/m%2F1");
     }
