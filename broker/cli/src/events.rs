@@ -1,7 +1,6 @@
 //! `ironhub events`: shows device messages. It reads them from the Event Hubs-compatible endpoint, like any other
 //! consumer.
 
-mod account;
 mod consumer;
 mod position;
 mod show;
@@ -10,38 +9,13 @@ use std::io::Write;
 
 use clap::Args;
 use ironhub_domain::ids::PartitionId;
-use serde_json::Value;
 
 use super::connection::{ConnectionArgs, HubConnection};
 use super::{CommandError, colored_stdout, hint};
-use consumer::Consumer;
-use position::StartAt;
+pub(crate) use consumer::Consumer;
+pub(crate) use position::StartAt;
 
-const DEFAULT_GROUP: &str = "$Default";
-
-/// Receives the events that arrive from now on, from all partitions.
-pub(crate) struct NewEvents(Consumer);
-
-impl NewEvents {
-    /// Returns when the receivers are attached.
-    pub(crate) async fn open(hub: &HubConnection) -> Result<Self, CommandError> {
-        let mut consumer = Consumer::connect(hub, None).await?;
-        for partition in PartitionId::devices(consumer.partition_count().await?) {
-            consumer.receive(partition, DEFAULT_GROUP, &StartAt::Latest.selector()).await?;
-        }
-        consumer.wait_until_attached().await?;
-        Ok(Self(consumer))
-    }
-
-    /// The next event, as `ironhub events --json` prints it.
-    pub(crate) async fn next(&mut self) -> Result<Value, CommandError> {
-        Ok(self.0.next().await?.json())
-    }
-
-    pub(crate) async fn close(self) {
-        self.0.close().await;
-    }
-}
+pub(crate) const DEFAULT_GROUP: &str = "$Default";
 
 const EXAMPLES: &str = "\
 Show new events until Ctrl-C:
@@ -100,20 +74,14 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
         ));
     }
     let hub = HubConnection::find(&args.connection)?;
-    let mut consumer = Consumer::connect(&hub, args.endpoint.as_deref()).await?;
-    let partitions = match args.partition {
-        Some(one) => vec![one],
-        None => PartitionId::devices(consumer.partition_count().await?).collect(),
-    };
-    for partition in &partitions {
-        consumer.receive(*partition, &args.consumer_group, &args.from.selector()).await?;
-    }
-    consumer.wait_until_attached().await?;
+    let endpoint = args.endpoint.as_deref();
+    let mut consumer =
+        Consumer::open(&hub, endpoint, args.partition, &args.consumer_group, args.from).await?;
     hint(&format!(
         "Reading {} of {} as {}. Press Ctrl-C to stop.",
         match args.partition {
             Some(partition) => format!("partition {partition}"),
-            None => format!("{} partitions", partitions.len()),
+            None => format!("{} partitions", consumer.receiver_count()),
         },
         hub.amqps.host,
         args.consumer_group

@@ -107,6 +107,13 @@ impl EventHubConnectionString {
         let entity_path = fields.need("EntityPath")?.to_owned();
         Ok(Self { host, port, policy, key, entity_path })
     }
+
+    /// Returns the audience of a token for the event hub, and a new token.
+    pub fn token(&self) -> Result<(String, String), ClientError> {
+        let audience = format!("sb://{}/{}", self.host, self.entity_path);
+        let token = token(&audience, &self.policy, &self.key, KeyForm::Text, expiry_from_now())?;
+        Ok((audience, token))
+    }
 }
 
 struct Fields<'t>(Vec<(&'t str, &'t str)>);

@@ -6,14 +6,14 @@ use std::collections::{HashMap, VecDeque};
 
 use ironhub_client::amqp::{Client, Delivery, Event, refusal};
 use ironhub_client::sas::TOKEN_TIME;
-use ironhub_client::tls;
+use ironhub_client::{EventHubConnectionString, ServiceConnectionString, tls};
 use ironhub_domain::ids::PartitionId;
 use ironhub_wire::amqp::client::{attach, attach_at, put_token};
 use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::{Attach, Message, Role, Text, Value};
 use tokio::time::{Instant, sleep_until};
 
-use super::account::Account;
+use super::position::StartAt;
 use super::show::ReceivedEvent;
 use crate::CommandError;
 use crate::connection::HubConnection;
@@ -32,9 +32,9 @@ const CBS: [u32; 2] = [0, 1];
 const MANAGEMENT: [u32; 2] = [2, 3];
 
 /// Receives events from one or more partitions.
-pub(super) struct Consumer {
+pub(crate) struct Consumer {
     client: Client,
-    account: Account,
+    account: EventHubConnectionString,
     /// The partition of each receiver, by its channel and handle.
     partitions: HashMap<(u16, u32), PartitionId>,
     /// Events that [`Consumer::next`] has not returned yet.
@@ -43,16 +43,41 @@ pub(super) struct Consumer {
 }
 
 impl Consumer {
-    /// Connects and authenticates. `endpoint` is the name of an event log.
-    pub(super) async fn connect(
+    /// Attaches receivers to one partition, or else to all. `endpoint` is the name of an event log. Messages that are sent
+    /// after this function has returned will be received.
+    pub(crate) async fn open(
         hub: &HubConnection,
         endpoint: Option<&str>,
+        partition: Option<PartitionId>,
+        group: &str,
+        from: StartAt,
     ) -> Result<Self, CommandError> {
+        let mut consumer = Self::connect(hub, endpoint).await?;
+        let partitions = match partition {
+            Some(one) => vec![one],
+            None => PartitionId::devices(consumer.partition_count().await?).collect(),
+        };
+        for partition in partitions {
+            consumer.receive(partition, group, &from.selector()).await?;
+        }
+        while !consumer.client.is_attached() {
+            let event = consumer.client.process_response().await?;
+            consumer.on_event(event).await?;
+        }
+        Ok(consumer)
+    }
+
+    pub(super) fn receiver_count(&self) -> usize {
+        self.partitions.len()
+    }
+
+    /// Connects and authenticates.
+    async fn connect(hub: &HubConnection, endpoint: Option<&str>) -> Result<Self, CommandError> {
         hub.rest().check_hub_id().await?;
         let stream = Box::new(tls::connect(&hub.amqps, &hub.trust, &[]).await?);
-        let mut account = Account::of(hub);
+        let mut account = select_account(hub);
         if let Some(name) = endpoint.filter(|name| !name.eq_ignore_ascii_case(BUILT_IN)) {
-            name.clone_into(&mut account.entity);
+            name.clone_into(&mut account.entity_path);
         }
         let container = format!("ironhub-events-{}", std::process::id());
         let mut consumer = Self {
@@ -70,12 +95,12 @@ impl Consumer {
     }
 
     /// Requests the number of partitions.
-    pub(super) async fn partition_count(&mut self) -> Result<u32, CommandError> {
+    async fn partition_count(&mut self) -> Result<u32, CommandError> {
         self.attach_pair("$management", MANAGEMENT).await?;
         let request = MessageBuilder::default()
             .application_properties(|keys| {
                 keys.text("operation").text("READ").text("type").text("com.microsoft:eventhub");
-                keys.text("name").text(&self.account.entity);
+                keys.text("name").text(&self.account.entity_path);
             })
             .value(&Value::Null)
             .finish();
@@ -91,7 +116,7 @@ impl Consumer {
     }
 
     /// Attaches a receiver to a partition.
-    pub(super) async fn receive(
+    async fn receive(
         &mut self,
         partition: PartitionId,
         group: &str,
@@ -104,22 +129,13 @@ impl Consumer {
             self.client.begin(channel).await?;
         }
         self.partitions.insert((channel, handle), partition);
-        let entity = &self.account.entity;
+        let entity = &self.account.entity_path;
         let address = format!("{entity}/ConsumerGroups/{group}/Partitions/{partition}");
         self.attach(channel, attach_at(handle, &address, selector)).await
     }
 
-    /// Waits until all receivers are attached. Messages that are sent later will be received.
-    pub(super) async fn wait_until_attached(&mut self) -> Result<(), CommandError> {
-        while !self.client.is_attached() {
-            let event = self.client.process_response().await?;
-            self.on_event(event).await?;
-        }
-        Ok(())
-    }
-
     /// Returns the next event. Keeps the connection open and renews the token while it waits.
-    pub(super) async fn next(&mut self) -> Result<ReceivedEvent, CommandError> {
+    pub(crate) async fn next(&mut self) -> Result<ReceivedEvent, CommandError> {
         loop {
             if let Some(event) = self.ready.pop_front() {
                 return Ok(event);
@@ -133,7 +149,7 @@ impl Consumer {
         }
     }
 
-    pub(super) async fn close(self) {
+    pub(crate) async fn close(self) {
         self.client.close().await;
     }
 
@@ -196,6 +212,15 @@ impl Consumer {
         }
         Ok(Message::split(&delivery.message).map_err(|error| self.client.bad_reply(error))?)
     }
+}
+
+/// Uses the Event Hubs-compatible connection string if it is known, and otherwise the default event hub of the hub.
+fn select_account(hub: &HubConnection) -> EventHubConnectionString {
+    hub.event_hub.clone().unwrap_or_else(|| {
+        let ServiceConnectionString { host, policy, key, .. } = hub.service.clone();
+        let entity_path = "messages/events".to_owned();
+        EventHubConnectionString { host, port: None, policy, key, entity_path }
+    })
 }
 
 /// Checks the status of a response, which is an HTTP status code.

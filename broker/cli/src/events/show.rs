@@ -16,7 +16,7 @@ const BINARY_BYTES_SHOWN: usize = 32;
 
 /// A received event.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct ReceivedEvent {
+pub(crate) struct ReceivedEvent {
     partition: PartitionId,
     annotations: Map,
     properties: Properties,
@@ -88,7 +88,7 @@ impl ReceivedEvent {
 
     /// Formats the event as JSON. The body is a JSON value if the content type says so and it is valid, otherwise a
     /// string. Binary bodies are in `bodyBase64`.
-    pub(super) fn json(&self) -> JsonValue {
+    pub(crate) fn json(&self) -> JsonValue {
         let body = match std::str::from_utf8(&self.body) {
             Ok(text) => ("body", self.json_body(text).unwrap_or_else(|| json!(text))),
             Err(_) => ("bodyBase64", json!(BASE64_STANDARD.encode(&self.body))),

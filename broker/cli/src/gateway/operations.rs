@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::program::{Program, Response};
 use crate::CommandError;
 use crate::connection::HubConnection;
-use crate::events::NewEvents;
+use crate::events::{Consumer, DEFAULT_GROUP, StartAt};
 
 /// Time limit for an effect at the other end.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -58,7 +58,7 @@ pub(super) struct Check<'a> {
     rest: RestClient,
     id: &'a str,
     program: Program,
-    events: NewEvents,
+    events: Consumer,
     results: Results,
 }
 
@@ -70,15 +70,11 @@ impl<'a> Check<'a> {
         key: &str,
         command: &[String],
     ) -> Result<Results, CommandError> {
-        let events = NewEvents::open(hub).await?;
+        let events = Consumer::open(hub, None, None, DEFAULT_GROUP, StartAt::Latest).await?;
         let program = Program::start(command)?;
         let mut check = Self { rest: hub.rest(), id, program, events, results: Vec::new() };
         check.logins(key).await;
-        if !check
-            .results
-            .iter()
-            .any(|(name, outcome)| *name == "attach" && *outcome == Outcome::Supported)
-        {
+        if !check.results.contains(&("attach", Outcome::Supported)) {
             return Ok(check.results);
         }
         check.telemetry().await?;
@@ -111,13 +107,7 @@ impl<'a> Check<'a> {
         }
         match self.program.ask(format!("attach {} {key}", self.id).trim_end()).await {
             Ok(_) => {
-                let connected = self
-                    .until(
-                        "connectionState",
-                        |device| device.connection_state,
-                        ConnectionState::Connected,
-                    )
-                    .await;
+                let connected = self.until_state(ConnectionState::Connected).await;
                 self.note("attach", connected);
             }
             // Every adapter must support this, so it is not merely missing.
@@ -154,7 +144,7 @@ impl<'a> Check<'a> {
     async fn next_event(&mut self) -> Result<Result<Value, String>, CommandError> {
         let until = Instant::now() + EFFECT_TIMEOUT;
         while let Ok(event) = timeout(until - Instant::now().min(until), self.events.next()).await {
-            let event = event?;
+            let event = event?.json();
             if event["deviceId"] == self.id {
                 return Ok(Ok(event));
             }
@@ -307,15 +297,13 @@ impl<'a> Check<'a> {
         }
         drop(newer);
         self.program = Program::start(command)?;
-        let disconnected = self
-            .until(
-                "connectionState",
-                |device| device.connection_state,
-                ConnectionState::Disconnected,
-            )
-            .await;
+        let disconnected = self.until_state(ConnectionState::Disconnected).await;
         self.note("disconnect", disconnected);
         Ok(())
+    }
+
+    async fn until_state(&self, expected: ConnectionState) -> Result<(), String> {
+        self.until("connectionState", |device| device.connection_state, expected).await
     }
 
     /// Waits until a member of the device's identity has this value.
