@@ -1,7 +1,6 @@
 //! MQTT 3.1.1 transport of a simulated device, over TLS or WebSocket (device-protocols.md 2).
 
 use std::collections::{HashMap, VecDeque};
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -13,9 +12,9 @@ use ironhub_wire::mqtt::{encode, percent};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::event::{Action, C2dMessage, HubEvent, Ticket};
-use super::mqtt_topic::{self, Topic};
-use super::transport::{CONNECT_TIME_MAX, Failure, Identity, Transport};
+use super::event::{Action, HubEvent, Ticket};
+use super::mqtt_topic;
+use super::transport::{CONNECT_TIME_MAX, Failure, Identity, Transport, protocol_error};
 
 /// Keep-alive time. The hub closes the connection after one and a half times this time without a packet.
 const KEEP_ALIVE: Duration = Duration::from_secs(60);
@@ -90,7 +89,7 @@ impl Mqtt {
             HubPacket::Connack { code, .. } => Err(Failure::Final(format!(
                 "login refused (CONNACK {code}): the device is disabled or deleted, or its key has changed"
             ))),
-            other => Err(protocol_error(&format!("{other:?} before CONNACK"))),
+            other => Err(protocol_error(format!("{other:?} before CONNACK"))),
         }
     }
 
@@ -123,9 +122,10 @@ impl Mqtt {
         match packet {
             HubPacket::Publish { topic, delivery, payload } => {
                 let device = &self.identity.account.device;
-                let read = mqtt_topic::read(device, &topic)
-                    .ok_or_else(|| protocol_error(&format!("a message on the topic {topic:?}")))?;
-                self.ready.extend(hub_event(read, delivery, payload)?);
+                let event = mqtt_topic::read(device, &topic, ticket_of(delivery), payload)
+                    .ok_or_else(|| protocol_error(format!("a message on the topic {topic:?}")))?
+                    .map_err(|error| protocol_error(format!("invalid JSON: {error}")))?;
+                self.ready.push_back(event);
             }
             HubPacket::Puback(id) => {
                 let number = self.unacknowledged.remove(&id);
@@ -186,9 +186,7 @@ impl Mqtt {
     /// Returns the next packet. No data is lost if the future is dropped.
     async fn packet(&mut self) -> Result<HubPacket, Failure> {
         loop {
-            let packet =
-                next_packet(&mut self.input).map_err(|error| protocol_error(&error.to_string()))?;
-            if let Some(packet) = packet {
+            if let Some(packet) = next_packet(&mut self.input).map_err(protocol_error)? {
                 return Ok(packet);
             }
             self.input.reserve(4096);
@@ -262,9 +260,8 @@ impl Transport for Mqtt {
                 Ok(())
             }
             Action::Respond { ticket, status, payload } => {
-                let mut topic = format!("$iothub/methods/res/{status}/?$rid=");
-                // Writing to a string cannot fail.
-                let _ = write!(topic, "{}", String::from_utf8_lossy(&ticket.0));
+                let rid = String::from_utf8_lossy(&ticket.0);
+                let topic = format!("$iothub/methods/res/{status}/?$rid={rid}");
                 self.publish(&topic, Delivery::AtMostOnce, false, &payload).await
             }
             Action::ReadTwin => self.request(mqtt_topic::GET, "GET", b" ").await,
@@ -284,34 +281,13 @@ impl Transport for Mqtt {
     }
 }
 
-fn hub_event(
-    topic: Topic<'_>,
-    delivery: Delivery,
-    payload: Bytes,
-) -> Result<Option<HubEvent>, Failure> {
-    Ok(Some(match topic {
-        Topic::Message { id, properties } => {
-            let ticket = match delivery {
-                Delivery::AtMostOnce => Bytes::new(),
-                Delivery::AtLeastOnce(id) | Delivery::ExactlyOnce(id) => {
-                    Bytes::copy_from_slice(&id.get().to_be_bytes())
-                }
-            };
-            let ticket = Ticket(ticket);
-            HubEvent::Received(C2dMessage { ticket, id, properties, body: payload })
+fn ticket_of(delivery: Delivery) -> Ticket {
+    Ticket(match delivery {
+        Delivery::AtMostOnce => Bytes::new(),
+        Delivery::AtLeastOnce(id) | Delivery::ExactlyOnce(id) => {
+            Bytes::copy_from_slice(&id.get().to_be_bytes())
         }
-        Topic::Twin => HubEvent::Twin(parse_json(&payload)?),
-        Topic::Reported { version } => HubEvent::Reported { version },
-        Topic::TwinRejected { status } => {
-            let reason = String::from_utf8_lossy(&payload).into_owned();
-            HubEvent::TwinRejected { status, reason }
-        }
-        Topic::Desired { version } => HubEvent::Desired { version, patch: parse_json(&payload)? },
-        Topic::Call { name, rid } => {
-            let ticket = Ticket(Bytes::copy_from_slice(rid.as_bytes()));
-            HubEvent::Called { ticket, name, payload }
-        }
-    }))
+    })
 }
 
 /// Returns the packet identifier of a message. Identifiers are reused, but never for two unacknowledged messages.
@@ -325,17 +301,8 @@ fn acknowledged_by(ticket: &Ticket) -> Option<PacketId> {
     PacketId::new(u16::from_be_bytes(bytes))
 }
 
-fn protocol_error(details: &str) -> Failure {
-    Failure::Lost(format!("unexpected data from the hub: {details}"))
-}
-
 fn connection_lost(error: &std::io::Error) -> Failure {
     Failure::Lost(format!("connection lost: {error}"))
-}
-
-fn parse_json(payload: &[u8]) -> Result<serde_json::Value, Failure> {
-    serde_json::from_slice(payload)
-        .map_err(|error| protocol_error(&format!("invalid JSON: {error}")))
 }
 
 #[cfg(test)]

@@ -138,12 +138,6 @@ impl From<std::io::Error> for ConnectionEnd {
     }
 }
 
-impl From<ClientError> for ConnectionEnd {
-    fn from(error: ClientError) -> Self {
-        Self::Connection(error.into())
-    }
-}
-
 /// State of a simulated device and its connection.
 struct Client<'a> {
     identity: &'a Identity,

@@ -1,5 +1,6 @@
 //! Interface between devices and protocols.
 
+use std::fmt::Display;
 use std::time::Duration;
 
 use ironhub_client::{ClientError, DeviceConnectionString};
@@ -18,6 +19,10 @@ pub enum Failure {
     Final(String),
     /// The token will expire soon, and the protocol needs a new connection to renew it.
     TokenExpires,
+}
+
+pub fn protocol_error(details: impl Display) -> Failure {
+    Failure::Lost(format!("unexpected data from the hub: {details}"))
 }
 
 /// Connection of a device over one protocol. It is authenticated and has all subscriptions or links.

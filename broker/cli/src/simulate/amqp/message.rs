@@ -5,7 +5,7 @@ use ironhub_wire::amqp::message::{MessageBuilder, Properties};
 use ironhub_wire::amqp::{DecodeError, Map, Message, MessageId, Symbol, Text, Value};
 use serde_json::Value as Json;
 
-use crate::simulate::event::HubEvent;
+use crate::simulate::event::{C2dMessage, HubEvent, Ticket};
 use crate::simulate::transport::Identity;
 
 /// Requests for the twin.
@@ -90,11 +90,8 @@ pub(super) fn status(message: &Message, name: &str) -> Option<i64> {
     message.application_properties().ok()?.get(name)?.as_integer()
 }
 
-/// Returns the id, application properties and body of a cloud-to-device message.
-#[expect(clippy::type_complexity, reason = "the caller destructures the result immediately")]
-pub(super) fn command(
-    message: &Message,
-) -> Result<(Option<String>, Vec<(String, Option<String>)>, Bytes), DecodeError> {
+/// Decodes a cloud-to-device message.
+pub(super) fn command(message: &Message, ticket: Ticket) -> Result<C2dMessage, DecodeError> {
     let id = match message.properties()?.message_id {
         Some(MessageId::String(text)) => Some(text.as_str().to_owned()),
         Some(MessageId::Ulong(number)) => Some(number.to_string()),
@@ -105,7 +102,7 @@ pub(super) fn command(
         let name = name.as_text().filter(|name| !name.starts_with("iothub-"))?;
         Some((name.to_owned(), value.as_text().map(str::to_owned)))
     });
-    Ok((id, entries.collect(), message.body().bytes()?))
+    Ok(C2dMessage { ticket, id, properties: entries.collect(), body: message.body().bytes()? })
 }
 
 /// Returns the correlation id, name and payload of a method call.

@@ -19,8 +19,8 @@ use ironhub_wire::amqp::{DeliveryState, Message, MessageId, Role};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::link::Link;
-use super::event::{Action, C2dMessage, HubEvent, Ticket};
-use super::transport::{CONNECT_TIME_MAX, Failure, Identity, Transport};
+use super::event::{Action, HubEvent, Ticket};
+use super::transport::{CONNECT_TIME_MAX, Failure, Identity, Transport, protocol_error};
 
 /// The connection has only one session.
 const CHANNEL: u16 = 0;
@@ -136,7 +136,7 @@ impl Amqp {
 
     async fn receive(&mut self, delivery: &Delivery) -> Result<(), Failure> {
         let Some(link) = Link::find_receiver(delivery.handle) else { return Ok(()) };
-        let message = &Message::split(&delivery.message).map_err(|error| protocol_error(&error))?;
+        let message = &Message::split(&delivery.message).map_err(protocol_error)?;
         if link != Link::Messages && !delivery.settled {
             self.client.accept(CHANNEL, delivery.id).await?;
         }
@@ -153,19 +153,17 @@ impl Amqp {
                 }
             },
             Link::Messages => {
-                let (id, properties, body) =
-                    message::command(message).map_err(|error| protocol_error(&error))?;
                 let ticket = Ticket(Bytes::copy_from_slice(&delivery.id.to_be_bytes()));
-                let received = C2dMessage { ticket, id, properties, body };
+                let received = message::command(message, ticket).map_err(protocol_error)?;
                 self.ready.push_back(HubEvent::Received(received));
             }
-            Link::TwinIn => match message::twin(message).map_err(|error| protocol_error(&error))? {
+            Link::TwinIn => match message::twin(message).map_err(protocol_error)? {
                 message::Twin::Subscribed => self.subscribed = true,
                 message::Twin::HubEvent(hub_event) => self.ready.push_back(hub_event),
             },
             Link::MethodsIn => {
                 let (correlation, name, payload) =
-                    message::call(message).map_err(|error| protocol_error(&error))?;
+                    message::call(message).map_err(protocol_error)?;
                 let ticket = Ticket(Bytes::copy_from_slice(&correlation));
                 self.ready.push_back(HubEvent::Called { ticket, name, payload });
             }
@@ -254,8 +252,4 @@ impl Transport for Amqp {
     async fn close(self) {
         self.client.close().await;
     }
-}
-
-fn protocol_error(details: &impl ToString) -> Failure {
-    Failure::Lost(format!("unexpected data from the hub: {}", details.to_string()))
 }
