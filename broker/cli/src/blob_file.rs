@@ -7,8 +7,7 @@ use std::path::Path;
 
 use ironhub_client::blobs::{BlobContainer, BlobTransferError};
 
-use super::CommandError;
-use super::transfer::watch::bar;
+use super::{CommandError, progress_bar};
 
 /// File name that stands for standard input or output.
 pub(crate) const DASH: &str = "-";
@@ -31,7 +30,7 @@ pub(crate) async fn upload(
     length: u64,
     file: &Path,
 ) -> Result<(), CommandError> {
-    let bar = bar(length, "Uploading");
+    let bar = progress_bar::percentage(length, "Uploading");
     let uploaded = container.upload(blob, source, &mut |sent| bar.set_position(sent)).await;
     bar.finish_and_clear();
     uploaded.map_err(|error| match error {

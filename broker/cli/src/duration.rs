@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use humantime::format_duration;
 use ironhub_domain::duration::Unit;
 pub use ironhub_domain::duration::parse_duration;
+use ironhub_domain::time::UnixMs;
 
 /// Returns a parser for a whole number of seconds in a range.
 pub fn seconds(
@@ -30,6 +31,11 @@ pub fn parse_seconds(text: &str) -> Result<u64, String> {
 pub fn parse_lifetime(text: &str) -> Result<Duration, String> {
     let lifetime = parse_duration(text)?;
     if lifetime.as_secs() == 0 { Err("must be at least 1s".into()) } else { Ok(lifetime) }
+}
+
+pub(crate) fn unix_ms(at: SystemTime) -> UnixMs {
+    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// Expiry time of a token that is created now, in seconds since 1970.

@@ -186,9 +186,10 @@ pub struct StorageArgs {
 }
 
 /// File format of the blobs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 pub enum Encoding {
     /// A JSON object on each line
+    #[serde(rename = "JSON")]
     Json,
     /// An Avro container file
     Avro,
@@ -357,10 +358,7 @@ fn storage(args: &StorageArgs) -> Value {
         "type": "storageContainer",
         "containerName": args.container,
         "containerUri": args.container_uri,
-        "encoding": match args.encoding {
-            Encoding::Json => "JSON",
-            Encoding::Avro => "Avro",
-        },
+        "encoding": args.encoding,
         "batchFrequencyInSeconds": args.batch_interval,
         "maxChunkSizeInBytes": args.batch_bytes,
         "fileNameFormat": args.name_format,

@@ -6,10 +6,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use ironhub_api::replies::keys::{KeyList, KeyStatus};
 use ironhub_client::{ClientError, RestClient};
 use ironhub_domain::ids::NodeId;
+use serde::Serialize;
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
-use super::output::{format_time, join_ids, note_missing_nodes, print_json, println, text};
+use super::output::{format_time, join_ids, label, note_missing_nodes, print_json, println, text};
 use super::{CommandError, hint, table};
 
 /// Attempts to find out the outcome of a step whose response was lost.
@@ -85,7 +86,8 @@ may be switched off. The list begins anew when another node takes over, and shri
 connect. Devices with MQTT without TLS do not verify certificates.";
 
 /// Keys with an old and a new version.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
 pub enum Key {
     /// Admits new nodes
     JoinToken,
@@ -215,15 +217,8 @@ fn find_node_authority(keys: &KeyList) -> Option<&KeyStatus> {
 }
 
 async fn change(key: Key, step: &str, args: &ListArgs) -> Result<(), CommandError> {
-    let name = match key {
-        Key::JoinToken => "join-token",
-        Key::NodeCa => "node-ca",
-        Key::HubCa => "hub-ca",
-        Key::Storage => "storage",
-        Key::DeviceCa => "device-ca",
-    };
     let rest = args.connection.rest()?;
-    let mut result = rest.change_key(name, step).await;
+    let mut result = rest.change_key(&label(key), step).await;
     if key == Key::NodeCa && step != "renew" {
         result = confirm_end(&rest, result, |key| key.old.is_none()).await;
     }

@@ -45,6 +45,7 @@ pub mod module;
 mod output;
 pub mod policy;
 pub mod profile;
+mod progress_bar;
 pub mod query;
 pub mod resource;
 pub mod route;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use ironhub_api::replies::identities::MethodResult;
 use ironhub_client::{ClientError, MethodRequest, Target};
 use serde_json::{Value, json};
@@ -14,6 +14,7 @@ use super::connection::ConnectionArgs;
 use super::duration::seconds;
 use super::json_argument::parse_json_value;
 use super::output::{escape, print_json};
+use super::progress_bar::style;
 use super::{CommandError, table};
 
 /// Maximum number of concurrent calls.
@@ -147,11 +148,7 @@ fn progress(calls: usize) -> ProgressBar {
     if calls < PROGRESS_FROM {
         return ProgressBar::hidden();
     }
-    let bar = ProgressBar::new(u64::try_from(calls).unwrap_or(u64::MAX));
-    match ProgressStyle::with_template("{bar:40} {pos}/{len} devices, {elapsed}") {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    ProgressBar::new(calls as u64).with_style(style("{bar:40} {pos}/{len} devices, {elapsed}"))
 }
 
 #[cfg(test)]

@@ -6,11 +6,12 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand, ValueEnum};
 use ironhub_api::replies::management::PolicyResource;
 use ironhub_client::sas::{KeyForm, token};
+use serde::Serialize;
 
 use super::confirmation::{Confirmation, hub as effects};
 use super::connection::{ConnectionArgs, HubConnection};
 use super::duration::{expiry, parse_lifetime};
-use super::output::{print_json, println};
+use super::output::{label, print_json, println};
 use super::resource::{Listing, allow_missing, check_replacement, report_deletion};
 use super::{CommandError, hint};
 
@@ -93,7 +94,8 @@ pub struct CreateArgs {
 }
 
 /// Operation on the keys of a policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
 pub enum Key {
     /// Generate a new primary key
     Primary,
@@ -178,17 +180,12 @@ pub async fn run(command: &PolicyCommand) -> Result<(), CommandError> {
         }
         PolicyCommand::RenewKey(args) => {
             let hub = HubConnection::find(&args.connection)?;
-            let key = match args.key {
-                Key::Primary => "primary",
-                Key::Secondary => "secondary",
-                Key::Both => "both",
-                Key::Swap => "swap",
-            };
+            let key = label(args.key);
             if args.key != Key::Swap {
                 let old = format!("the {key} key");
                 args.confirmation.ask(effects::end_policy(&hub.rest(), &args.name, &old)).await?;
             }
-            let policy = hub.rest().regenerate_policy_key(&args.name, key).await?;
+            let policy = hub.rest().regenerate_policy_key(&args.name, &key).await?;
             hint("Tokens signed with the old key are no longer valid.");
             // Set in each container of a pod.
             if args.name == OWNER && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {

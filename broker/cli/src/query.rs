@@ -3,13 +3,14 @@
 use std::io::{IsTerminal, Write};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use ironhub_client::ResultPage;
 use ironhub_domain::query::{Query, Select};
 use serde_json::Value;
 
 use super::connection::ConnectionArgs;
 use super::output::{escape, text};
+use super::progress_bar::style;
 use super::{CommandError, colored_stdout, hint, table};
 
 /// Maximum number of rows that the hub returns per page.
@@ -85,11 +86,7 @@ fn progress(args: &QueryArgs) -> ProgressBar {
     if args.json && std::io::stdout().is_terminal() {
         return ProgressBar::hidden();
     }
-    let bar = ProgressBar::new_spinner();
-    match ProgressStyle::with_template("{spinner} {pos} rows, {elapsed}") {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    ProgressBar::new_spinner().with_style(style("{spinner} {pos} rows, {elapsed}"))
 }
 
 /// Prints the rows.

@@ -3,7 +3,7 @@
 mod containers;
 
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -15,7 +15,7 @@ use serde_json::json;
 
 use super::confirmation::{Confirmation, hub};
 use super::connection::{ConnectionArgs, ConnectionError, LocalArgs};
-use super::duration::parse_lifetime;
+use super::duration::{parse_lifetime, unix_ms};
 use super::hub_files::HubFiles;
 use super::output::{print_json, println};
 use super::{CommandError, hint};
@@ -81,7 +81,7 @@ If the permissions include `c`, the URL can also be used to create the container
 #[derive(Clone, Debug, Args)]
 pub struct SasArgs {
     /// Container name
-    #[arg(long, value_name = "NAME", value_parser = parse_container)]
+    #[arg(long, value_name = "NAME", value_parser = ContainerName::new)]
     pub container: ContainerName,
     /// Restrict the URL to this blob [default: the whole container]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
@@ -103,14 +103,9 @@ pub async fn run(command: &StorageCommand) -> Result<(), CommandError> {
     match command {
         StorageCommand::Container(command) => containers::run_container(command).await,
         StorageCommand::Blob(command) => containers::run_blob(command).await,
-        StorageCommand::Sas(args) => sas(args, now()),
+        StorageCommand::Sas(args) => sas(args, unix_ms(SystemTime::now())),
         StorageCommand::RenewKey(args) => renew_key(args).await,
     }
-}
-
-fn now() -> UnixMs {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    UnixMs(u64::try_from(now.as_millis()).unwrap_or(u64::MAX))
 }
 
 async fn renew_key(args: &RenewKeyArgs) -> Result<(), CommandError> {
@@ -165,10 +160,6 @@ fn sign_url(
     let path =
         blob.map(|name| format!("/{}", encode(name).replace("%2F", "/"))).unwrap_or_default();
     Ok((format!("{endpoint}/{container}{path}{token}"), token))
-}
-
-fn parse_container(text: &str) -> Result<ContainerName, String> {
-    ContainerName::new(text).map_err(|error| error.to_string())
 }
 
 /// Returns the letters without duplicates, in the order that tokens require.

@@ -3,7 +3,7 @@
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::Target;
-use serde_json::{Map, Value};
+use serde_json::{Value, json};
 
 use super::confirmation::{Confirmation, configurations};
 use super::connection::ConnectionArgs;
@@ -103,7 +103,7 @@ pub async fn run(command: &TwinCommand) -> Result<(), CommandError> {
             let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };
             let etag = args.if_match.as_deref();
-            let body = patch(args);
+            let body = patch(&args.tags, &args.desired);
             if args.replace {
                 args.confirmation.ask(configurations::replace_twin(&rest, target, &body)).await?;
             }
@@ -117,16 +117,11 @@ pub async fn run(command: &TwinCommand) -> Result<(), CommandError> {
     }
 }
 
-/// Returns the body of the update request.
-fn patch(args: &UpdateArgs) -> Value {
-    let mut patch = Map::new();
-    if let Some(tags) = &args.tags {
-        patch.insert("tags".into(), tags.clone());
-    }
-    if let Some(desired) = &args.desired {
-        patch.insert("properties".into(), serde_json::json!({ "desired": desired }));
-    }
-    Value::Object(patch)
+/// Returns the body of an update, with only the given sections.
+pub(crate) fn patch(tags: &Option<Value>, desired: &Option<Value>) -> Value {
+    let tags = tags.clone().map(|tags| ("tags", tags));
+    let properties = desired.as_ref().map(|desired| ("properties", json!({ "desired": desired })));
+    tags.into_iter().chain(properties).collect()
 }
 
 fn print(twin: &Value, json: bool) -> Result<(), CommandError> {
@@ -167,15 +162,13 @@ fn render(twin: &Value, colored: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::test_arguments::parse_command;
 
     fn check(line: &str, expected: Result<Value, &str>) {
         match parse_command(line) {
             Ok(TwinCommand::Update(args)) => {
-                assert_eq!(Ok(patch(&args)), expected, "{line}");
+                assert_eq!(Ok(patch(&args.tags, &args.desired)), expected, "{line}");
             }
             Ok(other) => panic!("{line}: {other:?}"),
             Err(error) => {

@@ -8,10 +8,11 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use ironhub_client::OutgoingMessage;
 use ironhub_domain::time::UnixMs;
+use serde::Serialize;
 
 use crate::connection::ConnectionArgs;
-use crate::duration::seconds;
-use crate::output::println;
+use crate::duration::{seconds, unix_ms};
+use crate::output::{label, println};
 use crate::{CommandError, hint};
 
 /// Maximum size of a body from standard input. The hub accepts messages of up to 64 KiB, including properties.
@@ -62,7 +63,8 @@ pub struct SendArgs {
 }
 
 /// Outcomes for which the hub sends feedback.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
 pub enum Ack {
     /// No feedback
     None,
@@ -93,26 +95,16 @@ pub(super) async fn run(args: &SendArgs) -> Result<(), CommandError> {
 
 fn message(args: &SendArgs, id: &str, body: Bytes, now: SystemTime) -> OutgoingMessage {
     let mut system = vec![("iothub-messageid", id.to_owned())];
-    let ack = match args.ack {
-        Ack::None => None,
-        Ack::Positive => Some("positive"),
-        Ack::Negative => Some("negative"),
-        Ack::Full => Some("full"),
-    };
+    let expiry = args.ttl.map(|seconds| unix_ms(now + Duration::from_secs(seconds)));
     for (name, value) in [
-        ("iothub-ack", ack.map(str::to_owned)),
+        ("iothub-ack", (args.ack != Ack::None).then(|| label(args.ack))),
         ("iothub-correlationid", args.correlation_id.clone()),
         ("iothub-contenttype", args.content_type.clone()),
-        ("iothub-expiry", args.ttl.map(|seconds| moment(now + Duration::from_secs(seconds)))),
+        ("iothub-expiry", expiry.map(UnixMs::iso8601)),
     ] {
         system.extend(value.map(|value| (name, value)));
     }
     OutgoingMessage { system, properties: args.properties.clone(), body }
-}
-
-fn moment(at: SystemTime) -> String {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX)).iso8601()
 }
 
 fn new_id() -> String {

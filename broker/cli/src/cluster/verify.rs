@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use ironhub_api::replies::cluster::{ReplicaComparison, VerifiedFiles};
 use ironhub_client::{ClientError, RestClient};
 use serde_json::json;
@@ -12,6 +12,7 @@ use serde_json::json;
 use super::ReportArgs;
 use crate::CommandError;
 use crate::output::{escape, print_json};
+use crate::progress_bar::style;
 
 /// Time in which the hub must respond again, for example after a change of the leader.
 const RETRY_TIME: Duration = Duration::from_secs(60);
@@ -49,7 +50,8 @@ pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> 
 /// Returns the result of each partition.
 async fn compare_partitions(rest: &RestClient) -> Result<Vec<ReplicaComparison>, ClientError> {
     let status = rest.cluster().await?;
-    let bar = create_bar("comparing {bar:40} {pos}/{len} partitions, {elapsed}");
+    let bar = ProgressBar::new(1)
+        .with_style(style("comparing {bar:40} {pos}/{len} partitions, {elapsed}"));
     bar.set_length(status.partitions.len() as u64);
     let mut results = Vec::new();
     for partition in status.partitions {
@@ -62,7 +64,8 @@ async fn compare_partitions(rest: &RestClient) -> Result<Vec<ReplicaComparison>,
 
 /// Returns the sums of each node.
 async fn verify_files(rest: &RestClient) -> Result<Vec<VerifiedFiles>, ClientError> {
-    let bar = create_bar("reading files {bar:40} {percent} %, {elapsed}");
+    let bar =
+        ProgressBar::new(1).with_style(style("reading files {bar:40} {percent} %, {elapsed}"));
     let mut nodes = BTreeMap::new();
     for part in 0.. {
         let result = retry(|| rest.verify_files(part)).await?;
@@ -82,13 +85,6 @@ async fn verify_files(rest: &RestClient) -> Result<Vec<VerifiedFiles>, ClientErr
     }
     bar.finish_and_clear();
     Ok(nodes.into_values().collect())
-}
-
-/// The bar is visible only if standard error is a terminal.
-fn create_bar(template: &str) -> ProgressBar {
-    ProgressBar::new(1).with_style(
-        ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar()),
-    )
 }
 
 async fn retry<T, F: Future<Output = Result<T, ClientError>>>(

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use ironhub_client::provisioning::Collection;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::CommandError;
@@ -21,7 +22,8 @@ enum Reprovisioning {
     Never,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
+#[derive(Clone, Copy, Debug, Serialize, ValueEnum)]
+#[serde(rename_all = "camelCase")]
 enum Allocation {
     /// Spread devices over the hubs by weight
     Hashed,
@@ -112,12 +114,7 @@ impl EnrollmentOptions {
             return Err(CommandError::Usage("--max-devices is valid only for groups".into()));
         }
         self.apply_credentials(is_group, &mut record["attestation"])?;
-        let allocation = self.allocation.map(|policy| match policy {
-            Allocation::Hashed => "hashed",
-            Allocation::GeoLatency => "geoLatency",
-            Allocation::Static => "static",
-        });
-        let allocation = allocation.or(self.webhook.as_ref().map(|_| "custom"));
+        let custom = self.webhook.as_ref().map(|_| json!("custom"));
         let reprovisioning = self.reprovision.map(|policy| {
             json!({
                 "updateHubAssignment": policy != Reprovisioning::Never,
@@ -137,7 +134,7 @@ impl EnrollmentOptions {
             ),
             ("iotHubHostName", hubs.as_ref().map(|_| Value::Null)),
             ("iotHubs", hubs),
-            ("allocationPolicy", allocation.map(Value::from)),
+            ("allocationPolicy", self.allocation.map(|policy| json!(policy)).or(custom)),
             ("customAllocationDefinition/webhookUrl", self.webhook.as_deref().map(Value::from)),
             ("reprovisionPolicy", reprovisioning),
             ("takeOver", self.take_over.as_deref().map(to_list)),

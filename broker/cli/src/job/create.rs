@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::{print, wait};
 use crate::condition_argument::parse_condition;
@@ -12,6 +12,7 @@ use crate::confirmation::{Confirmation, configurations};
 use crate::connection::{ConnectionArgs, HubConnection};
 use crate::duration::{parse_lifetime, seconds};
 use crate::json_argument::{parse_json_object, parse_json_value};
+use crate::twin::patch;
 use crate::{CommandError, hint};
 
 pub(super) const EXAMPLES: &str = "\
@@ -150,14 +151,9 @@ fn id_of(method: &str) -> String {
 
 /// Returns the request body of a twin update.
 fn twin(args: &TwinArgs) -> Value {
-    let mut update = Map::from_iter([("etag".to_owned(), Value::from("*"))]);
-    if let Some(tags) = &args.tags {
-        update.insert("tags".into(), tags.clone());
-    }
-    if let Some(desired) = &args.desired {
-        update.insert("properties".into(), json!({ "desired": desired }));
-    }
-    job("scheduleUpdateTwin", "updateTwin", update.into(), &args.options)
+    let mut update = patch(&args.tags, &args.desired);
+    update["etag"] = "*".into();
+    job("scheduleUpdateTwin", "updateTwin", update, &args.options)
 }
 
 /// Returns the request body of a direct method.

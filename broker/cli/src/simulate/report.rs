@@ -6,14 +6,15 @@ use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::{Map, Value, json};
 
 use super::device::METHOD_STATUS;
 use super::event::{C2dMessage, Event};
-use super::telemetry::iso8601;
 use crate::colored_stdout;
+use crate::duration::unix_ms;
 use crate::output::{escape, paint};
+use crate::progress_bar::style;
 
 /// Maximum number of characters of a body that are printed.
 const TEXT_CHARS_SHOWN: usize = 200;
@@ -206,7 +207,7 @@ pub fn line(device: &str, event: &Event, now: SystemTime, colored: bool) -> Stri
     let text = if is_error { paint(colored, "31", &text) } else { text };
     format!(
         "{}  {}  {text}",
-        paint(colored, "2", &iso8601(now)),
+        paint(colored, "2", &unix_ms(now).iso8601()),
         paint(colored, "1;36", &escape(device))
     )
 }
@@ -303,7 +304,7 @@ pub fn object(device: &str, event: &Event, now: SystemTime) -> Value {
         ),
         Event::GaveUp { reason } => ("gaveUp", json!({"reason": reason})),
     };
-    let mut object = json!({"time": iso8601(now), "deviceId": device, "event": name});
+    let mut object = json!({"time": unix_ms(now).iso8601(), "deviceId": device, "event": name});
     if let (Some(object), Value::Object(rest)) = (object.as_object_mut(), rest) {
         object.extend(rest);
     }
@@ -324,10 +325,7 @@ fn progress(messages: Option<u64>) -> ProgressBar {
         Some(messages) => (ProgressBar::new(messages), "{bar:40} {pos}/{len} messages, {per_sec}"),
         None => (ProgressBar::new_spinner(), "{spinner} {pos} messages, {per_sec}, {elapsed}"),
     };
-    match ProgressStyle::with_template(template) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    bar.with_style(style(template))
 }
 
 #[cfg(test)]

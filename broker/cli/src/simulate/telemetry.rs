@@ -3,10 +3,10 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use ironhub_domain::time::UnixMs;
 
 use super::SimulateArgs;
 use crate::CommandError;
+use crate::duration::unix_ms;
 
 /// Maximum body size. The hub accepts messages of up to 256 KiB, including properties (device-protocols.md 6.2). Over
 /// MQTT, a larger message would close the connection again and again.
@@ -57,7 +57,7 @@ impl Telemetry {
             Self::Template(template) => template
                 .replace("{device}", device)
                 .replace("{number}", &number.to_string())
-                .replace("{time}", &iso8601(now))
+                .replace("{time}", &unix_ms(now).iso8601())
                 .replace("{random}", &format!("{:.1}", random * 100.0))
                 .into(),
         }
@@ -72,12 +72,6 @@ impl Telemetry {
         let is_json = serde_json::from_slice::<serde_json::Value>(&sample).is_ok();
         is_json.then_some("application/json")
     }
-}
-
-/// Formats a time in ISO 8601, in UTC and with milliseconds.
-pub(super) fn iso8601(at: SystemTime) -> String {
-    let since = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    UnixMs(u64::try_from(since.as_millis()).unwrap_or(u64::MAX)).iso8601()
 }
 
 fn too_large(name: &str, max: usize) -> CommandError {

@@ -8,7 +8,6 @@ use ironhub_client::blobs::{BlobContainer, StorageAccount, StorageEntry};
 use ironhub_client::container_name::ContainerName;
 use ironhub_client::{ClientError, Trust};
 
-use super::parse_container;
 use crate::CommandError;
 use crate::blob_file::{self, DASH};
 use crate::confirmation::{Confirmation, hub as effects};
@@ -62,7 +61,7 @@ pub enum BlobCommand {
     #[command(after_help = BLOB_EXAMPLES)]
     Upload {
         /// Container name
-        #[arg(value_name = "CONTAINER", value_parser = parse_container)]
+        #[arg(value_name = "CONTAINER", value_parser = ContainerName::new)]
         container: ContainerName,
         /// File to upload; - reads standard input
         #[arg(value_name = "FILE")]
@@ -108,7 +107,7 @@ pub enum BlobCommand {
 #[derive(Clone, Debug, Args)]
 pub struct BlobArgs {
     /// Container name
-    #[arg(value_name = "CONTAINER", value_parser = parse_container)]
+    #[arg(value_name = "CONTAINER", value_parser = ContainerName::new)]
     pub container: ContainerName,
     /// Name of the blob
     #[arg(value_name = "BLOB", value_parser = NonEmptyStringValueParser::new())]
@@ -118,7 +117,7 @@ pub struct BlobArgs {
 #[derive(Clone, Debug, Args)]
 pub struct ContainerArgs {
     /// Container name: 3 to 63 lowercase letters, digits and hyphens
-    #[arg(value_name = "CONTAINER", value_parser = parse_container)]
+    #[arg(value_name = "CONTAINER", value_parser = ContainerName::new)]
     pub container: ContainerName,
     #[command(flatten)]
     pub account: AccountArgs,

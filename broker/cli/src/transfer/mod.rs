@@ -5,7 +5,7 @@
 mod export;
 mod import;
 mod split;
-pub(crate) mod watch;
+mod watch;
 
 use clap::Args;
 use ironhub_client::blobs::{BlobContainer, BlobTransferError, StorageAccount};
