@@ -22,6 +22,11 @@ pub(crate) fn open(file: &Path) -> Result<(Box<dyn Read + Send>, u64), CommandEr
     Ok((Box::new(opened), length))
 }
 
+/// Reads a file, or standard input for [`DASH`].
+pub(crate) fn read_text(file: &Path) -> io::Result<String> {
+    if file == Path::new(DASH) { io::read_to_string(io::stdin()) } else { fs::read_to_string(file) }
+}
+
 /// Uploads `source`, the contents of `file`, with a progress bar.
 pub(crate) async fn upload(
     container: &mut BlobContainer,
@@ -77,7 +82,7 @@ async fn copy(
     Ok(out.flush()?)
 }
 
-fn unreadable(file: &Path, error: &io::Error) -> CommandError {
+pub(crate) fn unreadable(file: &Path, error: &io::Error) -> CommandError {
     CommandError::Usage(format!("cannot read {}: {error}", file.display()))
 }
 

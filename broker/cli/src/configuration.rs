@@ -14,7 +14,7 @@ use super::connection::ConnectionArgs;
 use super::json_argument::parse_json_object;
 use super::output::{print_json, println};
 use super::resource::{ListArgs, Listing};
-use super::{CommandError, hint, table};
+use super::{CommandError, blob_file, hint, table};
 
 const EXAMPLES: &str = "\
 Set desired properties on all devices on the third floor, and keep them set:
@@ -265,12 +265,7 @@ fn merge(mut configuration: Value, options: &ConfigurationOptions) -> Result<Val
 }
 
 fn read_object(file: &Path) -> Result<Map<String, Value>, Box<dyn std::error::Error>> {
-    let text = if file.as_os_str() == "-" {
-        std::io::read_to_string(std::io::stdin())?
-    } else {
-        std::fs::read_to_string(file)?
-    };
-    match serde_json::from_str(&text)? {
+    match serde_json::from_str(&blob_file::read_text(file)?)? {
         Value::Object(values) => Ok(values),
         _ => Err("must be a JSON object".into()),
     }

@@ -85,7 +85,8 @@ pub enum Command {
     /// Open the web console in a browser
     Console(console::ConsoleArgs),
     /// Show whether everything works
-    Status(status::StatusArgs),
+    #[command(after_help = status::EXAMPLES)]
+    Status(cluster::ReportArgs),
     /// Manage and simulate devices
     #[command(subcommand)]
     Device(Box<device::DeviceCommand>),

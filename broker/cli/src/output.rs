@@ -50,13 +50,11 @@ pub(super) fn paint(colored: bool, code: &str, text: &str) -> String {
 
 /// Escapes control characters, so that data from devices cannot control the terminal.
 pub(super) fn escape(text: &str) -> String {
-    text.chars()
-        .flat_map(|c| {
-            let control = c.is_control();
-            let plain = (!control).then_some(c);
-            plain.into_iter().chain(control.then(|| c.escape_default()).into_iter().flatten())
-        })
-        .collect()
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_control() { escaped.extend(c.escape_default()) } else { escaped.push(c) }
+    }
+    escaped
 }
 
 /// Formats a time in ISO 8601, or returns an empty text.

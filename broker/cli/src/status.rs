@@ -1,34 +1,23 @@
 //! `ironhub status`: shows whether everything works.
 
-use clap::Args;
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
 use ironhub_api::replies::status::HubStatus;
 use ironhub_client::ClientError;
 use ironhub_client::cluster::admin_status;
 use ironhub_domain::monitor::{Problem, Severity};
 
-use super::cluster::SourceArgs;
+use super::cluster::{ReportArgs, SourceArgs};
 use super::output::{escape, join_ids, note_missing_nodes, print_fields, print_json, println};
 use super::{CommandError, table};
 
-const EXAMPLES: &str = "\
+pub const EXAMPLES: &str = "\
 Show the problems of the hub, its traffic, and the delay of each destination:
   ironhub status
   ironhub status --json | jq .problems
 
 Exits with 1 if there is a critical problem. `ironhub console` also shows the last hour and day.";
 
-#[derive(Clone, Debug, Args)]
-#[command(after_help = EXAMPLES)]
-pub struct StatusArgs {
-    /// Print JSON
-    #[arg(long)]
-    pub json: bool,
-    #[command(flatten)]
-    pub source: SourceArgs,
-}
-
-pub async fn run(args: &StatusArgs) -> Result<(), CommandError> {
+pub async fn run(args: &ReportArgs) -> Result<(), CommandError> {
     let status = match args.source.connection.rest()?.status().await {
         Err(error) => return Err(explain(error, &args.source).await),
         Ok(status) => status,

@@ -11,8 +11,8 @@ use ironhub_domain::provisioning::{RegistrationId, derive_key};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
 
 use super::record::primary_key;
-use crate::CommandError;
 use crate::connection::ConnectionArgs;
+use crate::{CommandError, blob_file};
 
 pub(super) const KEYS_EXAMPLES: &str = "\
 Print the id and the key of each device, separated by a tab:
@@ -65,12 +65,7 @@ impl Batch {
 
 /// Reads a file, or standard input for `-`.
 pub(super) fn read_text(file: &Path) -> Result<String, CommandError> {
-    let text = if file == Path::new("-") {
-        io::read_to_string(io::stdin())
-    } else {
-        fs::read_to_string(file)
-    };
-    text.map_err(|error| CommandError::Usage(format!("cannot read {}: {error}", file.display())))
+    blob_file::read_text(file).map_err(|error| blob_file::unreadable(file, &error))
 }
 
 pub(super) async fn derive_keys(args: &KeysArgs) -> Result<(), CommandError> {

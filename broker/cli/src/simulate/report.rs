@@ -9,6 +9,7 @@ use base64::prelude::BASE64_STANDARD;
 use indicatif::ProgressBar;
 use serde_json::{Map, Value, json};
 
+use super::SimulateArgs;
 use super::device::METHOD_STATUS;
 use super::event::{C2dMessage, Event};
 use crate::colored_stdout;
@@ -19,19 +20,13 @@ use crate::progress_bar::style;
 /// Maximum number of characters of a body that are printed.
 const TEXT_CHARS_SHOWN: usize = 200;
 
-/// Output options.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OutputOptions {
-    /// Print JSON objects instead of text.
-    pub json: bool,
-    /// Print only the summary.
-    pub quiet: bool,
-}
-
 /// Prints and counts events.
 #[derive(Debug)]
 pub struct Report {
-    options: OutputOptions,
+    /// Print JSON objects instead of text.
+    json: bool,
+    /// Print only the summary.
+    quiet: bool,
     colored: bool,
     progress: ProgressBar,
     counts: RefCell<Counts>,
@@ -72,11 +67,12 @@ pub struct Counts {
 
 impl Report {
     /// `messages` is the total number of telemetry messages that the devices will send, if it is known.
-    pub fn new(options: OutputOptions, messages: Option<u64>) -> Self {
+    pub fn new(args: &SimulateArgs, messages: Option<u64>) -> Self {
         // Hide the progress bar if events are printed to the same terminal.
-        let is_visible = options.quiet || !std::io::stdout().is_terminal();
+        let is_visible = args.quiet || !std::io::stdout().is_terminal();
         Self {
-            options,
+            json: args.json,
+            quiet: args.quiet,
             colored: colored_stdout(),
             progress: if is_visible { progress(messages) } else { ProgressBar::hidden() },
             counts: RefCell::default(),
@@ -89,11 +85,11 @@ impl Report {
         if let Event::Stored { .. } | Event::Rejected { .. } = event {
             self.progress.inc(1);
         }
-        if self.options.quiet {
+        if self.quiet {
             return Ok(());
         }
         let now = SystemTime::now();
-        let line = if self.options.json {
+        let line = if self.json {
             object(device, event, now).to_string()
         } else {
             line(device, event, now, self.colored)
@@ -115,7 +111,7 @@ impl Report {
     pub fn end(&self, devices: usize, protocol: &str, time: Duration) -> std::io::Result<()> {
         self.progress.finish_and_clear();
         let counts = self.counts();
-        let text = if self.options.json {
+        let text = if self.json {
             counts.object(devices, protocol, time).to_string()
         } else {
             counts.text(devices, protocol, time)

@@ -15,7 +15,7 @@ use super::event::Event;
 use super::fleet::Fleet;
 use super::https::Https;
 use super::mqtt::Mqtt;
-use super::report::{Counts, OutputOptions, Report};
+use super::report::{Counts, Report};
 use super::telemetry::Telemetry;
 use super::transport::{Failure, Identity, Transport};
 use super::{DEVICES_MAX, Protocol, SimulateArgs};
@@ -49,7 +49,7 @@ pub async fn run(args: &SimulateArgs) -> Result<(), CommandError> {
     hint(&format!("Simulating {devices} over {}. Press Ctrl-C to stop.", args.protocol.name()));
     let messages = args.messages.filter(|messages| *messages > 0);
     let messages = messages.map(|messages| messages.saturating_mul(devices as u64));
-    let report = Report::new(OutputOptions { json: args.json, quiet: args.quiet }, messages);
+    let report = Report::new(args, messages);
     let (stop, stopped) = watch::channel(false);
     let simulation = Simulation {
         args,
