@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
-use ironhub_domain::query::{Query, Target};
+use ironhub_domain::query::{Aggregator, Query, Target};
 use tokio::sync::Semaphore;
 
 use crate::leader::context::PartitionContext;
@@ -39,7 +39,7 @@ use continuation::TokenKey;
 use count_plan::CountPlan;
 use page::{GroupCollector, PageCollector};
 use policy_limits::PolicyLimits;
-use scan::{IdentityCollector, RowCounter, Scan};
+use scan::{IdentityCollector, RowCounter, RowSink, Scan};
 use selection::Selection;
 use steps::{Caller, CountSink, ScanResult, StepKind, Steps};
 
@@ -102,10 +102,7 @@ impl Queries {
         let caller = Caller::Service(permit);
         let selection = Selection::Query(query.clone());
         match query.aggregator() {
-            Some(aggregator) => {
-                let grouping = GroupCollector::new(&query, aggregator);
-                Ok(self.collect_groups(&query, grouping, &caller).await?.page())
-            }
+            Some(aggregator) => self.collect_groups(&query, aggregator, &caller).await,
             None => {
                 let scan = Scan::new(self.contexts.clone(), selection, start.at);
                 let collector = PageCollector::new(&query, rows_max, start.rows_left, memory);
@@ -146,9 +143,7 @@ impl Queries {
         match query.aggregator() {
             Some(aggregator) => {
                 let caller = self.own_caller().await?;
-                let grouping = GroupCollector::new(query, aggregator);
-                let grouping = self.collect_groups(query, grouping, &caller).await?;
-                Ok(grouping.page().rows.len() as u64)
+                Ok(self.collect_groups(query, aggregator, &caller).await?.rows.len() as u64)
             }
             None => Ok(self.count(Selection::Query(query.clone())).await?.min(top)),
         }
@@ -156,33 +151,38 @@ impl Queries {
 
     async fn count(&self, selection: Selection) -> Result<u64, HubError> {
         let caller = self.own_caller().await?;
-        if let Some(count_plan) = CountPlan::of_rows(&selection)
-            && let Some(count) = self
-                .count_without_scan(count_plan, selection.clone(), RowCounter::default())
-                .await?
-        {
-            return Ok(count.0);
-        }
-        let scan = Scan::new(self.contexts.clone(), selection, Cursor::default());
-        Ok(self.steps.run(scan, RowCounter::default(), &caller, false).await?.sink.0)
+        let count_plan = CountPlan::of_rows(&selection);
+        Ok(self.count_into(RowCounter::default(), count_plan, selection, &caller).await?.0)
     }
 
-    /// Calculates the groups of a query, from counters and indexes if possible, or by reading all rows.
+    /// Calculates the groups of a query, as one page.
     async fn collect_groups(
         &self,
         query: &Query,
-        grouping: GroupCollector,
+        groups: Aggregator,
         caller: &Caller,
-    ) -> Result<GroupCollector, HubError> {
+    ) -> Result<QueryPage, HubError> {
+        let collector = GroupCollector::new(query, groups);
         let selection = Selection::Query(query.clone());
-        if let Some(count_plan) = CountPlan::of_counts(query)
+        Ok(self.count_into(collector, CountPlan::of_counts(query), selection, caller).await?.page())
+    }
+
+    /// Counts rows with counters and indexes if possible, or by reading all of them.
+    async fn count_into<T: CountSink + RowSink + Clone + Send + 'static>(
+        &self,
+        sink: T,
+        count_plan: Option<CountPlan>,
+        selection: Selection,
+        caller: &Caller,
+    ) -> Result<T, HubError> {
+        if let Some(count_plan) = count_plan
             && let Some(done) =
-                self.count_without_scan(count_plan, selection.clone(), grouping.clone()).await?
+                self.count_without_scan(count_plan, selection.clone(), sink.clone()).await?
         {
             return Ok(done);
         }
         let scan = Scan::new(self.contexts.clone(), selection, Cursor::default());
-        Ok(self.steps.run(scan, grouping, caller, false).await?.sink)
+        Ok(self.steps.run(scan, sink, caller, false).await?.sink)
     }
 
     /// Counts rows with counters and indexes. Returns `None` if they are not sufficient.
@@ -190,9 +190,8 @@ impl Queries {
         &self,
         count_plan: CountPlan,
         selection: Selection,
-        counter: T,
+        mut counter: T,
     ) -> Result<Option<T>, HubError> {
-        let mut counter = counter;
         let shared = Arc::new((count_plan, selection));
         for context in &*self.contexts {
             let context = context.clone();
@@ -217,25 +216,11 @@ impl Queries {
         Ok(Some(counter))
     }
 
-    /// Whether an identity is currently a target. Returns `false` if it does not exist. Reads a few records
-    /// immediately, like an actor.
-    #[cfg(test)]
-    pub fn is_target(&self, identity: &IdentityId, target: &Target) -> Result<bool, HubError> {
-        let selection = Selection::Target(target.clone());
-        let context = &self.contexts[scan::partition(&self.contexts, &identity.device)];
-        let store = context.store();
-        let found = device_row::DeviceRow::read(store, context.id(), identity, selection.source());
-        let Some(mut found) = found.map_err(hub_error)? else { return Ok(false) };
-        found.load(context, selection.parts()).map_err(hub_error)?;
-        Ok(selection.is_met(&found.row()))
-    }
-
     /// The number of devices, disabled devices and connected devices of the hub.
     pub fn counts(&self) -> Result<RegistryCounts, HubError> {
         let mut sum = RegistryCounts::default();
         for context in &*self.contexts {
-            let part = records::counts(context.store(), context.id());
-            let part = part.map_err(hub_error)?;
+            let part = context.read(records::counts)?;
             sum.devices += part.devices;
             sum.disabled += part.disabled;
             sum.connected += part.connected;

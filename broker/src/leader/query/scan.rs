@@ -29,7 +29,9 @@ const PARTITION_ROWS: usize = 16;
 /// Receives the rows that meet the condition.
 pub(super) trait RowSink {
     /// The records that the sink needs, in addition to those that the condition needs.
-    fn parts(&self) -> Parts;
+    fn parts(&self) -> Parts {
+        Parts::NONE
+    }
 
     /// The number of further rows that the sink can accept, if it is limited.
     fn room(&self) -> usize {
@@ -61,7 +63,7 @@ pub(super) enum Progress {
 }
 
 /// The index of the partition to which a device belongs.
-pub(super) fn partition(contexts: &[Arc<PartitionContext>], device: &DeviceId) -> usize {
+fn partition(contexts: &[Arc<PartitionContext>], device: &DeviceId) -> usize {
     partition_of(device.as_str().as_bytes(), contexts.len() as u32).device_index()
 }
 
@@ -175,10 +177,6 @@ impl IdentityCollector {
 }
 
 impl RowSink for IdentityCollector {
-    fn parts(&self) -> Parts {
-        Parts::NONE
-    }
-
     fn room(&self) -> usize {
         self.max.saturating_sub(self.found.len())
     }
@@ -193,7 +191,7 @@ impl RowSink for IdentityCollector {
 }
 
 /// Counts rows.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct RowCounter(pub(super) u64);
 
 impl CountSink for RowCounter {
@@ -204,10 +202,6 @@ impl CountSink for RowCounter {
 }
 
 impl RowSink for RowCounter {
-    fn parts(&self) -> Parts {
-        Parts::NONE
-    }
-
     fn push(&mut self, _row: Candidate) -> Result<SinkStatus, HubError> {
         self.0 += 1;
         Ok(SinkStatus::Ready)

@@ -201,7 +201,7 @@ fn a_page_of_large_twins_has_fewer_rows() {
 }
 
 #[test]
-fn targets_can_be_listed_counted_and_checked() {
+fn targets_can_be_listed_and_counted() {
     run(|| async {
         let hub = hub().await;
         let queries = hub.leader.queries();
@@ -226,13 +226,9 @@ fn targets_can_be_listed_counted_and_checked() {
             }
             assert_eq!(found.len(), count, "{text}");
             assert_eq!(queries.count_targets(&target).await.unwrap(), count as u64, "{text}");
-            assert!(queries.is_target(&found[0], &target).unwrap(), "{text}");
-            let is_other = queries.is_target(module(), &target).unwrap();
-            assert_eq!(is_other, text == "FROM devices.modules", "{text}");
         }
         let nothing = Target::of_configuration("").unwrap();
         assert_eq!(queries.targets(&nothing, None, 5).await.unwrap(), (Vec::new(), None));
-        assert!(!queries.is_target(device(), &nothing).unwrap());
         for (text, rows) in [
             ("SELECT deviceId FROM devices WHERE tags.n < 7", 7),
             ("SELECT TOP 3 deviceId FROM devices", 3),
