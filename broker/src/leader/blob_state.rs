@@ -217,10 +217,6 @@ impl ReplicatedState for PartitionBlobs {
     }
 }
 
-fn internal(error: impl std::fmt::Display) -> BlobError {
-    BlobError::Io(std::io::Error::other(error.to_string()))
-}
-
 pub(crate) fn of_storage(error: StorageError) -> BlobError {
     of_proposal(hub_error(error))
 }
@@ -233,7 +229,7 @@ fn of_proposal(error: HubError) -> BlobError {
             BlobError::Unavailable("the partition of the container is not available")
         }
         HubError::StorageFull => BlobError::Full,
-        other => internal(other),
+        other => BlobError::Io(std::io::Error::other(other.to_string())),
     }
 }
 

@@ -28,11 +28,10 @@ use std::sync::atomic::Ordering;
 use futures_util::TryFutureExt;
 use ironhub_api::Request;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{Authority, PolicySet};
+use ironhub_domain::auth::PolicySet;
 use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome};
 
-use crate::config::LiveSettings;
 use crate::leader::actor::DeviceHandle;
 use crate::leader::context::NodeFacts;
 use crate::leader::query::Queries;
@@ -80,7 +79,7 @@ impl Leader {
 
     /// Returns an error if this node must not accept another client.
     pub(crate) fn check_admits_sessions(&self) -> Result<(), HubError> {
-        if self.facts().stopping.load(Ordering::Relaxed) {
+        if self.is_stopping() {
             return Err(HubError::ShuttingDown);
         }
         if self.facts().condition.memory.is_exhausted() {
@@ -96,7 +95,7 @@ impl Leader {
     }
 
     fn writable(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
-        if self.facts().stopping.load(Ordering::Relaxed) {
+        if self.is_stopping() {
             return Err(HubError::ShuttingDown);
         }
         self.state.directory(device).handle(device)
@@ -132,18 +131,8 @@ impl Leader {
         self.state.services.load_full().ok_or(HubError::Busy)
     }
 
-    fn facts(&self) -> &NodeFacts {
+    pub(crate) fn facts(&self) -> &NodeFacts {
         self.state.facts()
-    }
-
-    /// The certificate authorities that can sign device certificates.
-    pub fn authorities(&self) -> Arc<Vec<Authority>> {
-        self.facts().authorities.load_full()
-    }
-
-    /// Largest payload of a direct method, for requests and for responses, in bytes.
-    pub fn method_payload_bytes_max(&self) -> usize {
-        self.facts().settings.load().method_payload_bytes_max()
     }
 
     /// The number of device partitions.
@@ -158,11 +147,6 @@ impl Leader {
     /// Whether the node is shutting down. Sessions are then closed, so failed calls are not the fault of devices.
     pub(crate) fn is_stopping(&self) -> bool {
         self.facts().stopping.load(Ordering::Relaxed)
-    }
-
-    /// The current settings, for readers that follow their changes.
-    pub fn live_settings(&self) -> &LiveSettings {
-        &self.facts().settings
     }
 }
 

@@ -174,22 +174,22 @@ impl Router {
 
     /// The current settings of the hub, for readers that follow their changes.
     pub fn live_settings(&self) -> &LiveSettings {
-        self.leader.live_settings()
+        &self.leader.facts().settings
     }
 
     /// The certificate authorities that can sign device certificates.
     pub fn authorities(&self) -> Arc<Vec<Authority>> {
-        self.leader.authorities()
+        self.leader.facts().authorities.load_full()
     }
 
     /// Notifies the receiver when a shared access policy or certificate authority changes.
     pub fn watch_credentials(&self) -> watch::Receiver<u64> {
-        self.leader.watch_credentials()
+        self.leader.state().watch_credentials()
     }
 
     /// Largest payload of a direct method, for requests and for responses, in bytes.
     pub fn method_payload_bytes_max(&self) -> usize {
-        self.leader.method_payload_bytes_max()
+        self.live_settings().load().method_payload_bytes_max()
     }
 
     /// The number of device partitions.
@@ -209,7 +209,7 @@ impl Router {
 
     /// Notifies the receiver when a document of this kind changes.
     pub(crate) fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
-        self.leader.watch_documents(kind)
+        self.leader.state().watch_documents(kind)
     }
 
     /// Whether a device is in the registry, as far as this node has applied it.
@@ -293,7 +293,7 @@ impl Router {
 
     /// Notifies watchers of a change to credentials that the router does not keep, such as the storage key.
     pub(crate) fn credentials_changed(&self) {
-        self.leader.credentials_changed()
+        self.leader.state().credentials_changed()
     }
 
     /// Puts the changed keys in the data directory into force on this node, and issues the certificates that follow from them.
@@ -323,7 +323,7 @@ impl Router {
 
     /// Notifies the receiver when consumer groups or the event logs of endpoints may have changed on this node.
     pub(crate) fn watch_event_logs(&self) -> watch::Receiver<u64> {
-        self.leader.watch_event_logs()
+        self.leader.state().watch_event_logs()
     }
 
     /// Whether this node would learn of the eviction of a receiver of this partition.

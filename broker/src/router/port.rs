@@ -47,7 +47,7 @@ impl Port {
     fn is_stale(&self, event: &SessionEvent) -> bool {
         matches!(event, SessionEvent::Method { .. })
             && self.is_over_link
-            && self.session.route.leader.state().facts().condition.lease.overdue() >= STALE_TIME
+            && self.session.route.leader.facts().condition.lease.overdue() >= STALE_TIME
     }
 
     /// An actor on another node does not see that the sink has refused an event.

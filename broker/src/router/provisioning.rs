@@ -216,10 +216,7 @@ impl Router {
 
     /// Whether the hub's authority for devices is the issuer that a certificate names.
     pub(crate) fn has_issued(&self, certificate: &PeerCertificate) -> bool {
-        self.leader
-            .provisioner()
-            .device_issuer()
-            .is_some_and(|issuer| issuer.find_expiry(certificate).is_some())
+        self.device_issuer().is_some_and(|issuer| issuer.find_expiry(certificate).is_some())
     }
 
     /// Issues the next certificate of a device that is connected with `certificate`. Returns its chain in DER.

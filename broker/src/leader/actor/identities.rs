@@ -68,7 +68,7 @@ impl Identities {
     pub(super) fn load_module(&self, module: &ModuleId) -> Result<ModuleIdentity, HubError> {
         self.device()?;
         self.context
-            .read(|store, partition| records::module(store, partition, &self.device_id, module))?
+            .load_module(&self.device_id, module)?
             .ok_or_else(|| self.not_found(Some(module)))
     }
 
@@ -82,10 +82,7 @@ impl Identities {
             Some(module) => self.load_module(module)?.created,
             None => self.device()?.created,
         };
-        let identity = self.id(module);
-        let twin =
-            self.context.read(|store, partition| records::twin(store, partition, &identity))?;
-        Ok(twin.unwrap_or_else(|| Twin::new(created)))
+        self.context.load_twin(&self.id(module), created)
     }
 
     /// The generation of an identity whose device is enabled.

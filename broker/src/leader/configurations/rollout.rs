@@ -32,7 +32,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 impl Configurator<'_> {
     /// Rolls out changed configurations, until dropped.
     pub(crate) async fn keep_rolled_out(self) {
-        let mut changes = self.leader.watch_documents(DocumentKind::Configuration);
+        let mut changes = self.leader.state.watch_documents(DocumentKind::Configuration);
         let mut moved = Box::pin(self.leader.wait_for_moves());
         let mut everything = true;
         loop {

@@ -156,7 +156,7 @@ impl PartitionContext {
         let routes = self.facts().routes.load();
         let mut sender = self.load_sender(&origin, &routes);
         if let (Some(sender), Some(after)) = (&mut sender, after) {
-            sender.set_twin(after);
+            sender.twin = after;
         }
         let row = sender.as_ref().map(IdentityWithTwin::row);
         routes.encode_change(

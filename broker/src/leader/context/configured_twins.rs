@@ -38,7 +38,7 @@ impl PartitionContext {
     ) -> Result<Option<ConfigurationUpdate>, HubError> {
         let configurations = self.facts().configurations.load();
         let Some(own) = self.load_with_twin(id)? else { return Ok(None) };
-        if id.module.is_some() && !own.is_module() {
+        if id.module.is_some() && own.module.is_none() {
             return Ok(None);
         }
         let device = match id.module {
@@ -50,7 +50,7 @@ impl PartitionContext {
         let row = own.row();
         let device_row = device.as_ref().map(IdentityWithTwin::row);
         let applicable = configurations.applicable(id, &row, device_row.as_ref().unwrap_or(&row));
-        let twin = own.twin();
+        let twin = &own.twin;
         let Some(update) = resolve(&applicable, &twin.assigned, &twin.desired.values) else {
             return Ok(None);
         };

@@ -5,9 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
-use ironhub_domain::device::{DeviceIdentity, Presence};
-use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::c2d::{C2dMessage, Queue};
+use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::time::UnixMs;
+use ironhub_domain::twin::Twin;
 use tokio::sync::oneshot;
 
 use super::facts::NodeFacts;
@@ -110,6 +113,24 @@ impl PartitionContext {
         self.read(|store, partition| records::device(store, partition, device))
     }
 
+    pub(crate) fn load_module(
+        &self,
+        device: &DeviceId,
+        module: &ModuleId,
+    ) -> Result<Option<ModuleIdentity>, HubError> {
+        self.read(|store, partition| records::module(store, partition, device, module))
+    }
+
+    /// Loads the twin of an identity that was `created` at this time. It has no record until its first change.
+    pub(crate) fn load_twin(
+        &self,
+        identity: &IdentityId,
+        created: UnixMs,
+    ) -> Result<Twin, HubError> {
+        let twin = self.read(|store, partition| records::twin(store, partition, identity))?;
+        Ok(twin.unwrap_or_else(|| Twin::new(created)))
+    }
+
     /// Loads the presence of an identity from the records. It can be up to a minute old.
     pub(crate) fn presence(&self, identity: &IdentityId) -> Result<Presence, HubError> {
         let presence =
@@ -117,10 +138,21 @@ impl PartitionContext {
         Ok(presence.unwrap_or_default())
     }
 
+    pub(crate) fn load_c2d_queue(&self, identity: &IdentityId) -> Result<Queue, HubError> {
+        self.read(|store, partition| records::c2d_queue(store, partition, identity))
+    }
+
+    pub(crate) fn load_c2d_message(
+        &self,
+        identity: &IdentityId,
+        sequence: u64,
+    ) -> Result<Option<C2dMessage>, HubError> {
+        self.read(|store, partition| records::c2d_message(store, partition, identity, sequence))
+    }
+
     /// The number of messages in the C2D queue of the identity.
     pub(crate) fn c2d_count(&self, identity: &IdentityId) -> Result<u32, HubError> {
-        let queue = self.read(|store, partition| records::c2d_queue(store, partition, identity))?;
-        Ok(u32::try_from(queue.entries.len()).unwrap_or(u32::MAX))
+        Ok(u32::try_from(self.load_c2d_queue(identity)?.entries.len()).unwrap_or(u32::MAX))
     }
 
     /// Proposes a command after all earlier commands and calls `done` with its outcome, on the engine's thread. A

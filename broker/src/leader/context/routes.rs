@@ -11,7 +11,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{D2C_MESSAGE_BYTES_MAX, ROUTING_ENDPOINTS_MAX};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
-use ironhub_domain::routing::{Destination, MessageView, RoutingTable};
+use ironhub_domain::routing::{Destination, Endpoint, MessageView, RoutingTable};
 use ironhub_domain::time::UnixMs;
 
 use crate::device_log::{self, Cause, Event, Report};
@@ -49,15 +49,20 @@ impl Routes {
         &self.table
     }
 
-    /// The log of the endpoint with this index.
-    pub(crate) fn stream(&self, index: usize) -> Option<Stream> {
-        self.streams.get(index).copied()
+    /// The endpoints with their logs, without the built-in one.
+    pub(crate) fn endpoint_streams(&self) -> impl Iterator<Item = (&Endpoint, Stream)> {
+        self.table.endpoints().iter().zip(self.streams.iter().copied())
+    }
+
+    /// The logs of the built-in endpoint and of all others.
+    pub(crate) fn all_streams(&self) -> Vec<Stream> {
+        [&[Stream::BUILT_IN], &self.streams[..]].concat()
     }
 
     fn stream_of(&self, destination: Destination) -> Option<Stream> {
         match destination {
             Destination::BuiltIn => Some(Stream::BUILT_IN),
-            Destination::Endpoint(index) => self.stream(index),
+            Destination::Endpoint(index) => self.streams.get(index).copied(),
         }
     }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
 use ironhub_domain::partition::{Command, EventLog, Stream};
@@ -11,12 +10,11 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Health, Summary};
+use super::Summary;
 use crate::clock;
-use crate::leader::context::NodeFacts;
 use crate::leader::dispatch::calls::RETRY_PAUSE;
 use crate::leader::event_source::Cursor;
-use crate::leader::run_blocking;
+use crate::leader::{HubState, run_blocking};
 use crate::partition::reader::hub_error;
 use crate::partition::{EventReader, Partition, commands, records, retention};
 
@@ -32,9 +30,7 @@ pub(super) struct EndpointLog {
     pub(super) endpoint: String,
     pub(super) partition: Partition,
     pub(super) reader: EventReader,
-    pub(super) store: Arc<dyn StateStore>,
-    pub(super) health: Health,
-    facts: Arc<NodeFacts>,
+    pub(super) state: Arc<HubState>,
     /// The first event that was not delivered yet. Also read by the task that updates the backlog.
     pub(super) cursor: Arc<Cursor>,
     watch: watch::Receiver<EventLog>,
@@ -45,22 +41,18 @@ pub(super) struct EndpointLog {
 
 impl EndpointLog {
     pub(super) fn new(
+        state: &Arc<HubState>,
         endpoint: &str,
         partition: Partition,
         reader: EventReader,
-        store: Arc<dyn StateStore>,
-        health: Health,
-        facts: Arc<NodeFacts>,
     ) -> Self {
         Self {
             endpoint: endpoint.to_owned(),
+            cursor: state.cursors.open(reader.stream(), "", partition.id()),
             partition,
             watch: reader.watermark(),
             reader,
-            store,
-            health,
-            facts,
-            cursor: Arc::default(),
+            state: state.clone(),
             saved: 0,
             saved_at: Instant::now(),
             trimmed_at: Instant::now(),
@@ -69,7 +61,7 @@ impl EndpointLog {
 
     /// Describes events for their receipts.
     pub(super) fn summarize(&self, events: &[Event]) -> Vec<Summary> {
-        let routes = self.facts.routes.load();
+        let routes = self.state.facts().routes.load();
         let summaries = events.iter().map(|event| Summary {
             key: MessageKey::of(event, routes.table().routing()),
             partition: self.partition.id(),
@@ -78,6 +70,16 @@ impl EndpointLog {
             message_id: event.message.system.message_id.clone(),
         });
         summaries.collect()
+    }
+
+    /// Counts delivered events in the health of the endpoint.
+    pub(super) fn count_delivered(&self, count: u64) {
+        self.state.health.count_delivered(&self.endpoint, self.partition.id(), count, clock::now());
+    }
+
+    /// Counts a failed attempt in the health of the endpoint.
+    pub(super) fn count_failure(&self, why: &str) {
+        self.state.health.count_failure(&self.endpoint, self.partition.id(), why, clock::now());
     }
 
     /// Loads the stored cursor.
@@ -90,7 +92,7 @@ impl EndpointLog {
     fn load_cursor(&self) -> Result<u64, HubError> {
         let partition = self.partition.id();
         let stream = self.reader.stream();
-        records::cursor(&*self.store, partition, stream).map_err(hub_error)
+        records::cursor(self.state.store(), partition, stream).map_err(hub_error)
     }
 
     /// The first event that was not delivered yet.
@@ -131,7 +133,7 @@ impl EndpointLog {
                 gone,
                 "events expired before they were delivered"
             );
-            self.health.count_dropped(&self.endpoint, gone);
+            self.state.health.count_dropped(&self.endpoint, gone);
         }
         if log.first_sequence > self.next() {
             self.advance(log.first_sequence);
@@ -152,7 +154,7 @@ impl EndpointLog {
     /// Waits while this node has no contact with the majority. The next leader may be delivering these events, or the endpoint
     /// may have been deleted. The task is then ended.
     pub(super) async fn wait_for_permission(&self) {
-        while !self.partition.is_led() || !self.facts.condition.lease.is_valid() {
+        while !self.partition.is_led() || !self.state.facts().condition.lease.is_valid() {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }

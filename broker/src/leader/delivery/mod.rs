@@ -21,7 +21,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{Endpoint, EndpointKind};
 use tokio::task::JoinHandle;
@@ -37,7 +36,6 @@ use endpoint_log::EndpointLog;
 pub use health::Health;
 pub(crate) use receipts::Summary;
 pub(super) use render::system as system_properties;
-use storage::BlobTarget;
 
 /// Interval between checks for changed routes, and between updates of the backlog.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -65,9 +63,8 @@ struct RunningTasks {
 }
 
 struct Task {
-    partition: PartitionId,
     /// The partition in the term for which the task was started.
-    scope: Partition,
+    partition: Partition,
     reader: EventReader,
     cursor: Arc<Cursor>,
     handle: JoinHandle<()>,
@@ -93,9 +90,9 @@ impl Deliveries {
             }
             for RunningTasks { config, tasks } in running.values_mut() {
                 self.follow_leaders(config, tasks);
-                for task in tasks {
-                    let waiting = task.reader.bounds().count_from(task.cursor.next());
-                    self.state.health.waiting(&config.endpoint.name, task.partition, Some(waiting));
+                for Task { partition, reader, cursor, .. } in tasks {
+                    let waiting = reader.bounds().count_from(cursor.next());
+                    self.state.health.waiting(&config.endpoint.name, partition.id(), Some(waiting));
                 }
             }
             tokio::select! {
@@ -113,7 +110,7 @@ impl Deliveries {
             running.extract_if(|stream, task| configs.get(stream) != Some(&task.config))
         {
             for task in &ended.tasks {
-                self.state.health.waiting(&ended.config.endpoint.name, task.partition, None);
+                self.state.health.waiting(&ended.config.endpoint.name, task.partition.id(), None);
             }
         }
         for (stream, config) in configs {
@@ -125,12 +122,12 @@ impl Deliveries {
 
     /// Ends the tasks of terms that have ended, and starts those of new ones.
     fn follow_leaders(&self, config: &DeliveryConfig, tasks: &mut Vec<Task>) {
-        for ended in tasks.extract_if(.., |task| !task.scope.has_lead()) {
-            self.state.health.waiting(&config.endpoint.name, ended.partition, None);
+        for ended in tasks.extract_if(.., |task| !task.partition.has_lead()) {
+            self.state.health.waiting(&config.endpoint.name, ended.partition.id(), None);
         }
         for directory in self.state.directories() {
             let context = directory.context();
-            let has_task = tasks.iter().any(|task| task.partition == context.id());
+            let has_task = tasks.iter().any(|task| task.partition.id() == context.id());
             if context.partition().has_lead() && !has_task {
                 tasks.extend(self.start_task(config, context.partition()));
             }
@@ -138,19 +135,10 @@ impl Deliveries {
     }
 
     fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
-        let watermark = self.state.watermarks.subscribe(partition.id(), config.stream)?;
-        let store = self.state.shared_store();
-        let reader = EventReader::new(store.clone(), partition.id(), config.stream, watermark);
-        let mut endpoint_log = EndpointLog::new(
-            &config.endpoint.name,
-            partition.clone(),
-            reader.clone(),
-            store,
-            self.state.health.clone(),
-            self.state.facts().clone(),
-        );
-        let cursor = self.state.cursors.open(config.stream, "", partition.id());
-        endpoint_log.cursor = cursor.clone();
+        let reader = self.state.open_reader(partition.id(), config.stream).ok()?;
+        let endpoint_log =
+            EndpointLog::new(&self.state, &config.endpoint.name, partition.clone(), reader.clone());
+        let cursor = endpoint_log.cursor.clone();
         let handle = match &config.endpoint.kind {
             EndpointKind::Webhook(webhook) => {
                 let outbound = self.outbound.clone();
@@ -162,38 +150,32 @@ impl Deliveries {
                 ))
             }
             EndpointKind::Storage(settings) => {
-                let hub = self.state.facts().hub_name().to_owned();
-                let target = BlobTarget { blobs: self.blobs.clone(), hub };
-                tokio::spawn(storage::run(endpoint_log, settings.clone(), target))
+                tokio::spawn(storage::run(endpoint_log, settings.clone(), self.blobs.clone()))
             }
             EndpointKind::EventLog => return None,
         };
-        Some(Task { partition: partition.id(), scope: partition.clone(), reader, cursor, handle })
+        Some(Task { partition: partition.clone(), reader, cursor, handle })
     }
 }
 
 /// The configurations of all delivery tasks, by event log. Event log endpoints need no task, because clients read them.
 fn configs(routes: &Routes) -> HashMap<Stream, DeliveryConfig> {
     let mut configs = HashMap::new();
-    for (place, endpoint) in routes.table().endpoints().iter().enumerate() {
-        let Some(stream) = routes.stream(place) else { continue };
+    for (endpoint, stream) in routes.endpoint_streams() {
         let dead_letters = match &endpoint.kind {
             EndpointKind::Webhook(webhook) => webhook.dead_letters.as_deref(),
             EndpointKind::Storage(_) => None,
             EndpointKind::EventLog => continue,
         };
-        let dead_letters = dead_letters.and_then(|name| find_stream(routes, name));
+        let dead_letters = dead_letters.map(|name| find_stream(routes, name));
         configs.insert(stream, DeliveryConfig { endpoint: endpoint.clone(), stream, dead_letters });
     }
     configs
 }
 
-fn find_stream(routes: &Routes, name: &str) -> Option<Stream> {
-    let place = routes
-        .table()
-        .endpoints()
-        .iter()
-        .position(|configured| configured.name.eq_ignore_ascii_case(name));
+fn find_stream(routes: &Routes, name: &str) -> Stream {
+    let found =
+        routes.endpoint_streams().find(|(endpoint, _)| endpoint.name.eq_ignore_ascii_case(name));
     // Any other name is that of the built-in endpoint, because the document was validated.
-    place.map_or(Some(Stream::BUILT_IN), |place| routes.stream(place))
+    found.map_or(Stream::BUILT_IN, |(_, stream)| stream)
 }

@@ -29,12 +29,6 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_max_delay(PAUSE_MAX)
     .without_max_times();
 
-/// The storage, and the name of the hub for blob names.
-pub(super) struct BlobTarget {
-    pub(super) blobs: Arc<Storage>,
-    pub(super) hub: String,
-}
-
 /// The reason why a blob was not written. The health of the endpoint shows it.
 #[derive(Debug, thiserror::Error)]
 enum WriteError {
@@ -47,7 +41,7 @@ enum WriteError {
 }
 
 /// Writes blobs until dropped.
-pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, target: BlobTarget) {
+pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, blobs: Arc<Storage>) {
     while let Err(error) = endpoint_log.open() {
         tracing::warn!(endpoint = endpoint_log.endpoint, %error, "failed to start deliveries; they will be retried");
         tokio::time::sleep(HUB_PAUSE).await;
@@ -57,31 +51,25 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, targe
         endpoint_log.wait().await;
         let mut spans = Spans::default();
         let written = match gather(&mut endpoint_log, &settings).await {
-            Ok(Some(first)) => write(&endpoint_log, &settings, &target, first, &mut spans).await,
+            Ok(Some(first)) => write(&endpoint_log, &settings, &blobs, first, &mut spans).await,
             Ok(None) => continue,
             Err(error) => Err(error),
         };
-        let endpoint = endpoint_log.endpoint.clone();
-        let partition = endpoint_log.partition.id();
         match written {
             Ok(end) => {
                 drop(spans);
                 let count = endpoint_log.bounds().count(endpoint_log.next()..end);
                 endpoint_log.advance(end);
-                endpoint_log.health.count_delivered(&endpoint, partition, count, clock::now());
+                endpoint_log.count_delivered(count);
                 endpoint_log.save().await;
                 pauses = BACKOFF.build();
             }
             Err(error) => {
                 spans.fail(&error);
                 drop(spans);
-                tracing::warn!(endpoint, %partition, %error, "failed to write a blob");
-                endpoint_log.health.count_failure(
-                    &endpoint,
-                    partition,
-                    &error.to_string(),
-                    clock::now(),
-                );
+                let partition = endpoint_log.partition.id();
+                tracing::warn!(endpoint = endpoint_log.endpoint, %partition, %error, "failed to write a blob");
+                endpoint_log.count_failure(&error.to_string());
                 let pause = pauses.next().unwrap_or(PAUSE_MAX);
                 tokio::time::sleep(pause.mul_f64(1.0 - rand::random::<f64>() / 2.0)).await;
             }
@@ -128,14 +116,15 @@ fn rest_of(first: &Event, settings: &Settings, bytes: u64, now: UnixMs) -> Optio
 async fn write(
     endpoint_log: &EndpointLog,
     settings: &Settings,
-    target: &BlobTarget,
+    blobs: &Storage,
     first: Event,
     spans: &mut Spans,
 ) -> Result<u64, WriteError> {
     let end = endpoint_log.bounds().next_sequence;
     let now = clock::now();
-    let container = open(&settings.container, &target.blobs, now)?;
-    let name = settings.name_format.name(&target.hub, endpoint_log.partition.id(), first.enqueued);
+    let container = open(&settings.container, blobs, now)?;
+    let hub = endpoint_log.state.facts().hub_name();
+    let name = settings.name_format.name(hub, endpoint_log.partition.id(), first.enqueued);
     let name =
         BlobName::new(with_number(&name, first.sequence, endpoint_log.bounds().generation()))?;
     let mut writer = container.write(&name, now).await?;
@@ -164,8 +153,8 @@ async fn write(
         writer.write(&bytes).await?;
     }
     writer.finish(clock::now()).await?;
-    let EndpointLog { health, endpoint, .. } = endpoint_log;
-    health.add_receipts(endpoint, summaries, DeliveryOutcome::Delivered, name.as_str());
+    let EndpointLog { state, endpoint, .. } = endpoint_log;
+    state.health.add_receipts(endpoint, summaries, DeliveryOutcome::Delivered, name.as_str());
     Ok(next)
 }
 

@@ -30,11 +30,7 @@ pub(super) async fn run(
     }
     let mut client = match WebhookClient::new(&webhook, outbound) {
         Ok(client) => client,
-        Err(why) => {
-            let endpoint = endpoint_log.endpoint.clone();
-            let partition = endpoint_log.partition.id();
-            return endpoint_log.health.count_failure(&endpoint, partition, &why, clock::now());
-        }
+        Err(why) => return endpoint_log.count_failure(&why),
     };
     let mut attempts = Attempts::new();
     loop {
@@ -86,13 +82,7 @@ async fn deliver(
                 attempts.on_success();
                 add_receipts(endpoint_log, &events, DeliveryOutcome::Delivered, "");
                 endpoint_log.advance(end);
-                let count = events.len() as u64;
-                return endpoint_log.health.count_delivered(
-                    &endpoint_log.endpoint,
-                    partition,
-                    count,
-                    clock::now(),
-                );
+                return endpoint_log.count_delivered(events.len() as u64);
             }
             Err(failure) => failure,
         };
@@ -104,12 +94,7 @@ async fn deliver(
             why = failure.why,
             "failed to deliver events"
         );
-        endpoint_log.health.count_failure(
-            &endpoint_log.endpoint,
-            partition,
-            &failure.why,
-            clock::now(),
-        );
+        endpoint_log.count_failure(&failure.why);
         match attempts.on_failure(webhook, &failure, events.len(), rand::random()) {
             Next::Retry(pause) => tokio::time::sleep(pause).await,
             Next::GiveUp(made) => {
@@ -139,17 +124,17 @@ async fn give_up(
                 .map(|event| dead_letter(event, &endpoint_log.endpoint, made, why))
                 .collect();
             endpoint_log.move_events(stream, letters, end, clock::now()).await;
-            endpoint_log.health.count_dead_lettered(&endpoint_log.endpoint, count);
+            endpoint_log.state.health.count_dead_lettered(&endpoint_log.endpoint, count);
         }
         None => {
             endpoint_log.advance(end);
-            endpoint_log.health.count_dropped(&endpoint_log.endpoint, count);
+            endpoint_log.state.health.count_dropped(&endpoint_log.endpoint, count);
         }
     }
 }
 
 fn add_receipts(log: &EndpointLog, events: &[Event], outcome: DeliveryOutcome, detail: &str) {
-    log.health.add_receipts(&log.endpoint, log.summarize(events), outcome, detail);
+    log.state.health.add_receipts(&log.endpoint, log.summarize(events), outcome, detail);
 }
 
 /// Converts an event to a dead letter, with properties that contain the endpoint and the reason.

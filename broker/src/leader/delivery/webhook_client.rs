@@ -1,6 +1,5 @@
 //! Sends requests to a webhook, one at a time, over a persistent connection.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,9 +19,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) struct WebhookClient {
     uri: Uri,
-    secret: String,
-    headers: BTreeMap<String, String>,
-    time_limit: Duration,
+    webhook: Webhook,
     http: HttpClient<Outbound>,
 }
 
@@ -33,12 +30,9 @@ impl WebhookClient {
         if uri.host().is_none() {
             return Err("the URL has no host".to_owned());
         }
-        let time_limit = Duration::from_secs(webhook.timeout_seconds);
         Ok(Self {
             uri,
-            secret: webhook.secret.clone(),
-            headers: webhook.headers.clone(),
-            time_limit,
+            webhook: webhook.clone(),
             http: HttpClient::with_reuse(outbound, UNLIMITED),
         })
     }
@@ -50,9 +44,9 @@ impl WebhookClient {
         seconds: u64,
         body: Bytes,
     ) -> Result<(), Failure> {
-        let answered = timeout(self.time_limit, self.exchange(id, seconds, body)).await;
-        answered
-            .map_err(|_| Failure::no_response(HttpError::Timeout(self.time_limit).to_string()))?
+        let time_limit = Duration::from_secs(self.webhook.timeout_seconds);
+        let answered = timeout(time_limit, self.exchange(id, seconds, body)).await;
+        answered.map_err(|_| Failure::no_response(HttpError::Timeout(time_limit).to_string()))?
     }
 
     async fn exchange(&self, id: &str, seconds: u64, body: Bytes) -> Result<(), Failure> {
@@ -79,13 +73,13 @@ impl WebhookClient {
         seconds: u64,
         body: Bytes,
     ) -> Result<Request<Full<Bytes>>, Failure> {
-        let own = self.headers.iter();
+        let own = self.webhook.headers.iter();
         own.fold(Request::post(&self.uri), |request, (name, value)| request.header(name, value))
             .header(USER_AGENT, USER_AGENT_VALUE)
             .header(CONTENT_TYPE, "application/json; charset=utf-8")
             .header(signature::ID, id)
             .header(signature::TIMESTAMP, seconds)
-            .header(signature::SIGNATURE, sign(&self.secret, id, seconds, &body))
+            .header(signature::SIGNATURE, sign(&self.webhook.secret, id, seconds, &body))
             .body(Full::new(body))
             .map_err(|error| Failure::no_response(error.to_string()))
     }

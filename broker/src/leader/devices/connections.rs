@@ -38,7 +38,7 @@ impl Devices<'_> {
         let Some(handle) = directory.active(device) else {
             return Ok(Vec::new());
         };
-        handle.ask(|actor, reply, _| drop(reply.send(Ok(actor.connection_views())))).await
+        handle.execute(|actor, _| Ok(actor.connection_views())).await
     }
 
     /// Gives the running nodes a moment to attach their sessions to a new leader.
@@ -61,8 +61,6 @@ impl Devices<'_> {
     ) -> Result<bool, HubError> {
         let IdentityId { device, module } = identity;
         let handle = self.leader.existing_actor(&device)?;
-        handle
-            .ask(move |actor, reply, ctx| drop(reply.send(actor.disconnect(module.as_ref(), ctx))))
-            .await
+        handle.execute(move |actor, ctx| actor.disconnect(module.as_ref(), ctx)).await
     }
 }

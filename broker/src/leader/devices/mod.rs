@@ -40,7 +40,7 @@ impl Devices<'_> {
     /// Counts a change of the registry that the device itself requests. Returns `Busy` if disk space is scarce and the
     /// device has used up its share.
     pub(crate) fn count_own_change(self, device: &DeviceId) -> Result<(), HubError> {
-        self.leader.existing_actor(device)?.within_disk_share(0, || Ok(()))
+        self.leader.existing_actor(device)?.count_own_change()
     }
 
     /// Stores all messages or none, and returns when they are durable. `auth` comes from [`Logins::authenticate`].
@@ -104,7 +104,7 @@ impl Devices<'_> {
                 Err(HubError::TooManyUploads { .. }) => {}
                 outcome => return outcome,
             }
-            if let Some(oldest) = actor.ask(|actor, reply, _| actor.oldest_upload(reply)).await? {
+            if let Some(oldest) = actor.execute(|actor, _| actor.oldest_upload()).await? {
                 match self.close_upload(device, &oldest, UploadResult::Failed, false).await {
                     Ok(()) | Err(HubError::UploadNotFound(_) | HubError::UploadExpired) => {}
                     Err(error) => return Err(error),
@@ -122,7 +122,7 @@ impl Devices<'_> {
     ) -> Result<UploadTicket, HubError> {
         let device = self.leader.existing_actor(device)?;
         let id = correlation_id.to_owned();
-        device.ask(move |actor, reply, _| drop(reply.send(actor.upload(&id)))).await
+        device.execute(move |actor, _| actor.upload(&id)).await
     }
 
     /// Completes an upload. If `notify` is set, services receive a notification.
@@ -175,7 +175,7 @@ impl Devices<'_> {
     pub(crate) async fn twin(self, identity: &IdentityId) -> Result<TwinView, HubError> {
         let device = self.leader.existing_actor(&identity.device)?;
         let module = identity.module.clone();
-        device.ask(move |actor, reply, _| drop(reply.send(actor.twin(module.as_ref())))).await
+        device.execute(move |actor, _| actor.twin(module.as_ref())).await
     }
 
     /// Updates tags and desired properties, and notifies the device if it is connected.
@@ -201,10 +201,7 @@ impl Devices<'_> {
         while context.awaits_sessions() && context.resumes().age() < 2 * HANDOVER_TIME {
             let module = identity.module.clone();
             let device = self.leader.existing_actor(&identity.device)?;
-            let is_awaited = device.ask(move |actor, reply, _| {
-                drop(reply.send(Ok(actor.is_awaited(module.as_ref()))))
-            });
-            if !is_awaited.await? {
+            if !device.execute(move |actor, _| Ok(actor.is_awaited(module.as_ref()))).await? {
                 break;
             }
             tokio::time::sleep(SESSION_CHECK).await;

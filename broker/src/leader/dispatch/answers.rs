@@ -23,6 +23,7 @@ use ironhub_api::requests::twins::*;
 use ironhub_api::{Request, wire};
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::job::transfer::TransferEvent;
 use ironhub_domain::partition::Command;
 use ironhub_domain::query::Target;
 use ironhub_domain::registry::IfMatch;
@@ -176,7 +177,7 @@ answers! { leader:
     CreateTransfer { request } => leader.jobs().create_transfer(request).await;
     ListTransfers {} => leader.jobs().transfers();
     GetTransfer { id } => leader.jobs().transfer(&id);
-    CancelTransfer { id } => leader.jobs().cancel_transfer(&id).await;
+    CancelTransfer { id } => leader.jobs().advance_transfer(&id, TransferEvent::Cancel).await;
 
     GetSettings {} => leader.system_records().settings();
     ChangeSettings { changes, if_match } => leader.system_records().change_settings(&changes, if_match).await;
@@ -299,7 +300,7 @@ answers! { leader:
 
     AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;
     HoldReceiver { key, claim, admission } => leader.event_logs().hold_receiver(key, claim, admission).await;
-    GetEventLog { partition, stream } => Ok(leader.event_logs().open_reader(partition, stream)?.bounds());
+    GetEventLog { partition, stream } => Ok(leader.state.open_reader(partition, stream)?.bounds());
     FindPosition { partition, stream, position } => {
         leader.event_logs().find_position(partition, stream, position).await
     };

@@ -16,7 +16,6 @@ use ironhub_api::wire;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{NodeId, PartitionId};
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::calls::{LEADER_TIME, confirm_lead};
@@ -227,25 +226,10 @@ impl Leader {
         Ok(())
     }
 
-    /// Notifies the receiver when this node has applied a change of a document of this kind.
-    pub fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
-        self.state.watch_documents(kind)
-    }
-
-    /// Notifies the receiver when a shared access policy or certificate authority changes.
-    pub fn watch_credentials(&self) -> watch::Receiver<u64> {
-        self.state.watch_credentials()
-    }
-
-    /// Notifies watchers of a change to credentials that the router does not keep, such as the storage key.
-    pub(crate) fn credentials_changed(&self) {
-        self.state.credentials_changed();
-    }
-
     /// Rebuilds the state of the hub whenever this node applies a change of the system partition. Closes device sessions
     /// that depend on a removed policy or certificate authority, or on a gateway that lost its permission.
     pub(crate) async fn follow_system(self) {
-        let mut changes = self.watch_credentials();
+        let mut changes = self.state.watch_credentials();
         let mut applied = self.state.watermarks.subscribe_system();
         applied.mark_changed();
         let refresh = async {
@@ -263,10 +247,5 @@ impl Leader {
             }
         };
         tokio::join!(refresh, review, self.gateways().follow_gateways());
-    }
-
-    /// Notifies the receiver when consumer groups or the event logs of endpoints may have changed on this node.
-    pub fn watch_event_logs(&self) -> watch::Receiver<u64> {
-        self.state.watch_event_logs()
     }
 }

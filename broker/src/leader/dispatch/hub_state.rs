@@ -9,6 +9,7 @@ use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, PartitionId};
+use ironhub_domain::partition::Stream;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -24,7 +25,7 @@ use crate::leader::query::Queries;
 use crate::leader::system::SystemScope;
 use crate::links::{Links, Network};
 use crate::partition::reader::hub_error;
-use crate::partition::{Partition, SystemChanges, Watermarks, records};
+use crate::partition::{EventReader, Partition, SystemChanges, Watermarks, records};
 
 /// The state that exists once on each node: facts for all devices, links to the other nodes, and the *scope* of each partition that it
 /// leads. A scope is everything that belongs to one term: a [`Directory`] with its actors, or the [`SystemScope`].
@@ -130,6 +131,18 @@ impl HubState {
         self.store.clone()
     }
 
+    /// A reader of an event log in the replica on this node.
+    pub(in crate::leader) fn open_reader(
+        &self,
+        partition: PartitionId,
+        stream: Stream,
+    ) -> Result<EventReader, HubError> {
+        let watermark = self.watermarks.subscribe(partition, stream);
+        let watermark = watermark
+            .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))?;
+        Ok(EventReader::new(self.shared_store(), partition, stream, watermark))
+    }
+
     /// Rebuilds the state that depends on changed records of the system partition, and notifies its watchers.
     pub(in crate::leader) fn follow(
         &self,
@@ -141,7 +154,7 @@ impl HubState {
             let at = kind as usize;
             if before.is_none_or(|before| before.documents[at] != now.documents[at]) {
                 self.refresh_documents(kind)?;
-                self.watcher(kind).send_modify(|count| *count += 1);
+                self.documents[at].send_modify(|count| *count += 1);
             }
         }
         if before.is_some_and(|before| before.consumer_groups != now.consumer_groups) {
@@ -167,12 +180,9 @@ impl HubState {
         }
     }
 
-    pub(in crate::leader) fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
-        self.watcher(kind).subscribe()
-    }
-
-    fn watcher(&self, kind: DocumentKind) -> &watch::Sender<u64> {
-        &self.documents[kind as usize]
+    /// Notifies the receiver when this node has applied a change of a document of this kind.
+    pub(crate) fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
+        self.documents[kind as usize].subscribe()
     }
 
     /// Loads the shared access policies and certificate authorities from the applied records, and notifies watchers if
@@ -194,11 +204,11 @@ impl HubState {
         Ok(())
     }
 
-    pub(in crate::leader) fn credentials_changed(&self) {
+    pub(crate) fn credentials_changed(&self) {
         self.credential_changes.send_modify(|count| *count += 1);
     }
 
-    pub(in crate::leader) fn watch_credentials(&self) -> watch::Receiver<u64> {
+    pub(crate) fn watch_credentials(&self) -> watch::Receiver<u64> {
         self.credential_changes.subscribe()
     }
 
@@ -206,7 +216,7 @@ impl HubState {
         self.event_log_changes.send_modify(|count| *count += 1);
     }
 
-    pub(in crate::leader) fn watch_event_logs(&self) -> watch::Receiver<u64> {
+    pub(crate) fn watch_event_logs(&self) -> watch::Receiver<u64> {
         self.event_log_changes.subscribe()
     }
 

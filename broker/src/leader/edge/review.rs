@@ -122,9 +122,7 @@ impl Gateways<'_> {
         let Some(active) = self.leader.state.directory(device).active(device) else {
             return Ok(());
         };
-        for (module, key) in
-            active.ask(|actor, reply, _| drop(reply.send(Ok(actor.gateway_sessions())))).await?
-        {
+        for (module, key) in active.execute(|actor, _| Ok(actor.gateway_sessions())).await? {
             let identity = IdentityId { device: device.clone(), module };
             if !self.may_continue(&identity, key).await {
                 let module = identity.module;

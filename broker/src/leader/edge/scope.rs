@@ -22,7 +22,10 @@ pub(super) struct Children {
 }
 
 impl Gateways<'_> {
-    /// Like [`Gateways::scope_page`], with the position of the next page.
+    /// Returns a page of the scope of `edge`: the device itself, its children, and their modules. The page has at most
+    /// [`SCOPE_PAGE_MAX`] entries. It also has the position of the next page, unless it is the last one.
+    ///
+    /// Returns `Unauthorized` unless `edge` is the gateway, or an enabled edge device below it.
     pub(crate) async fn scope_identities(
         self,
         gateway: &DeviceIdentity,
@@ -30,23 +33,6 @@ impl Gateways<'_> {
         from: ScopePosition,
         entries_max: usize,
     ) -> Result<ScopeIdentities, HubError> {
-        let page = self.scope_page(gateway, edge, from, entries_max).await?;
-        let next = (!self.is_scope_end(page.position())).then(|| page.position().clone());
-        Ok(ScopeIdentities { devices: page.devices, modules: page.modules, next })
-    }
-
-    /// Returns a page of the scope of `edge`: the device itself, its children, and their modules. The page has at most
-    /// [`SCOPE_PAGE_MAX`] entries. The next page starts at [`ScopePage::position`], unless [`Gateways::is_scope_end`]
-    /// returns `true` for this position.
-    ///
-    /// Returns `Unauthorized` unless `edge` is the gateway, or an enabled edge device below it.
-    pub(crate) async fn scope_page(
-        self,
-        gateway: &DeviceIdentity,
-        edge: &DeviceId,
-        from: ScopePosition,
-        entries_max: usize,
-    ) -> Result<ScopePage, HubError> {
         let Some(edge) = self.record(edge).await? else { return Err(not_below(edge, gateway)) };
         if !self.ancestors(&edge).await?.has_path_through(&edge.id, &gateway.id) {
             return Err(not_below(&edge.id, gateway));
@@ -66,11 +52,8 @@ impl Gateways<'_> {
                 page.end_part();
             }
         }
-        Ok(page)
-    }
-
-    pub(crate) fn is_scope_end(self, at: &ScopePosition) -> bool {
-        self.partition_at(at).is_none()
+        let next = self.partition_at(page.position()).map(|_| page.position().clone());
+        Ok(ScopeIdentities { devices: page.devices, modules: page.modules, next })
     }
 
     /// The system partition has no children, so it stands for the edge device itself.

@@ -43,19 +43,18 @@ impl HubEvents {
 
     fn of(info: HubInfo, leader: Leader, stream: Stream) -> Result<Self, HubError> {
         let readers = PartitionId::devices(info.partitions)
-            .map(|partition| leader.event_logs().open_reader(partition, stream));
+            .map(|partition| leader.state.open_reader(partition, stream));
         Ok(Self { readers: readers.collect::<Result<_, _>>()?, info, leader, stream })
     }
 
     /// The names and numbers of the event logs of endpoints. Only the built-in log knows them.
     fn list_others(&self) -> Vec<(String, Stream)> {
         let routes = self.leader.facts().routes.load();
-        let endpoints = routes.table().endpoints().iter().enumerate();
         // If the kind of an endpoint was changed, its event log still exists but can no longer be read.
-        let logs = endpoints
-            .filter(|(_, endpoint)| self.is_built_in() && endpoint.kind == EndpointKind::EventLog);
-        logs.filter_map(|(place, endpoint)| Some((endpoint.name.clone(), routes.stream(place)?)))
-            .collect()
+        let logs = routes
+            .endpoint_streams()
+            .filter(|(endpoint, _)| self.is_built_in() && endpoint.kind == EndpointKind::EventLog);
+        logs.map(|(endpoint, stream)| (endpoint.name.clone(), stream)).collect()
     }
 
     fn call<R: Request>(&self, request: R) -> BoxFuture<'static, Result<R::Reply, HubError>>
@@ -68,25 +67,13 @@ impl HubEvents {
 }
 
 impl EventLogs<'_> {
-    /// A reader of the replica on this node.
-    pub(in crate::leader) fn open_reader(
-        self,
-        partition: PartitionId,
-        stream: Stream,
-    ) -> Result<EventReader, HubError> {
-        let watermark = self.leader.state.watermarks.subscribe(partition, stream);
-        let watermark = watermark
-            .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))?;
-        Ok(EventReader::new(self.leader.state.shared_store(), partition, stream, watermark))
-    }
-
     pub(in crate::leader) async fn find_position(
         self,
         partition: PartitionId,
         stream: Stream,
         position: StartPosition,
     ) -> Result<u64, HubError> {
-        let reader = self.open_reader(partition, stream)?;
+        let reader = self.leader.state.open_reader(partition, stream)?;
         run_blocking(move || reader.resolve(position)).await?
     }
 
@@ -97,7 +84,7 @@ impl EventLogs<'_> {
         sequence: u64,
         bytes_max: usize,
     ) -> Result<Vec<Event>, HubError> {
-        let reader = self.open_reader(partition, stream)?;
+        let reader = self.leader.state.open_reader(partition, stream)?;
         let mut log = reader.watermark();
         let has_more = log.wait_for(|log| log.next_sequence > sequence.max(log.first_sequence));
         if timeout(WAIT_MAX, has_more).await.is_err() {

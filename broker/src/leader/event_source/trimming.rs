@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::partition::{Command, Retention, Stream};
+use ironhub_domain::partition::{Command, Retention};
 
 use crate::clock;
 use crate::leader::HubState;
-use crate::partition::{EventReader, Partition};
+use crate::partition::Partition;
 
 /// Interval between two checks of the retention time.
 const RETENTION_EVERY: Duration = Duration::from_secs(30);
@@ -29,12 +29,8 @@ pub(in crate::leader) async fn trim(hub: &HubState, partition: &Partition) {
             continue;
         }
         let retention = retention(&facts.settings.load());
-        let routes = facts.routes.load_full();
-        let places = 0..routes.table().endpoints().len();
-        let streams = places.filter_map(|place| routes.stream(place));
-        for stream in std::iter::once(Stream::BUILT_IN).chain(streams) {
-            let Some(watermark) = hub.watermarks.subscribe(id, stream) else { continue };
-            let reader = EventReader::new(hub.shared_store(), id, stream, watermark);
+        for stream in facts.routes.load_full().all_streams() {
+            let Ok(reader) = hub.open_reader(id, stream) else { continue };
             // The next round retries.
             let time = clock::now();
             let newest = reader.bounds().last_enqueued;

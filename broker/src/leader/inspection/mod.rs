@@ -20,10 +20,8 @@ use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{Destination, EndpointKind};
 use tokio::sync::Semaphore;
 
-use super::context::Routes;
 use super::{Leader, run_blocking};
 use crate::clock;
-use crate::partition::records;
 
 /// Limits the threads that read the disk for people, so that devices do not notice them.
 static READS: Semaphore = Semaphore::const_new(2);
@@ -37,12 +35,6 @@ async fn read_disk<T: Send + 'static>(
         read()
     })
     .await?
-}
-
-/// The event logs of the built-in endpoint and of all others.
-fn list_streams(routes: &Routes) -> Vec<Stream> {
-    let others = (0..routes.table().endpoints().len()).filter_map(|index| routes.stream(index));
-    [Stream::BUILT_IN].into_iter().chain(others).collect()
 }
 
 /// Finds messages, and shows their path and the state of their destinations.
@@ -63,14 +55,11 @@ impl Inspector<'_> {
         let context = self.leader.state.context(&device);
         let identity = IdentityId::device(device);
         read_disk(move || {
-            let queue =
-                context.read(|store, partition| records::c2d_queue(store, partition, &identity))?;
+            let queue = context.load_c2d_queue(&identity)?;
             let now = clock::hub_time();
             let mut messages = Vec::new();
             for entry in queue.entries.iter().filter(|entry| !entry.has_expired(now)) {
-                let message = context.read(|store, partition| {
-                    records::c2d_message(store, partition, &identity, entry.sequence)
-                })?;
+                let message = context.load_c2d_message(&identity, entry.sequence)?;
                 let Some(message) = message else { continue };
                 messages.push(QueuedMessage {
                     sequence_number: entry.sequence,
@@ -92,7 +81,7 @@ impl Inspector<'_> {
         self,
         partition: Option<PartitionId>,
     ) -> Result<Vec<Position>, HubError> {
-        let streams = list_streams(&self.leader.facts().routes.load());
+        let streams = self.leader.facts().routes.load().all_streams();
         let mut positions = self.leader.state.cursors.positions();
         positions.retain(|position| {
             // Another node may deliver now.
@@ -105,8 +94,7 @@ impl Inspector<'_> {
         // Not limited like the searches: the status must not wait for them.
         run_blocking(move || {
             for position in &mut positions {
-                let reader =
-                    leader.event_logs().open_reader(position.partition, position.stream)?;
+                let reader = leader.state.open_reader(position.partition, position.stream)?;
                 let next = position.next;
                 position.waiting = reader.bounds().count_from(next);
                 position.oldest = reader.read(next, 1, 1)?.first().map(|event| event.enqueued);
@@ -120,20 +108,18 @@ impl Inspector<'_> {
     pub(crate) fn list_endpoints(self) -> Vec<(String, Stream, EndpointKind)> {
         let routes = self.leader.facts().routes.load();
         let built_in = routes.table().name(Destination::BuiltIn).to_owned();
-        let others = routes.table().endpoints().iter().enumerate();
-        let others = others.filter_map(|(index, endpoint)| {
-            Some((endpoint.name.clone(), routes.stream(index)?, endpoint.kind.clone()))
-        });
+        let others = routes
+            .endpoint_streams()
+            .map(|(endpoint, stream)| (endpoint.name.clone(), stream, endpoint.kind.clone()));
         [(built_in, Stream::BUILT_IN, EndpointKind::EventLog)].into_iter().chain(others).collect()
     }
 
     /// Whether the hub has ever stored a message, as far as this node has applied it.
     pub(crate) fn has_messages(self) -> bool {
-        let streams = list_streams(&self.leader.facts().routes.load());
+        let streams = self.leader.facts().routes.load().all_streams();
         self.leader.device_partitions().any(|partition| {
-            let mut readers = streams
-                .iter()
-                .flat_map(|stream| self.leader.event_logs().open_reader(partition, *stream));
+            let mut readers =
+                streams.iter().flat_map(|stream| self.leader.state.open_reader(partition, *stream));
             readers.any(|reader| reader.bounds().next_sequence > 0)
         })
     }

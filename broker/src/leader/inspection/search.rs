@@ -12,7 +12,7 @@ use ironhub_domain::routing::Routing;
 use ironhub_domain::time::UnixMs;
 
 use super::preview::{self, SHORT};
-use super::{Inspector, list_streams, read_disk};
+use super::{Inspector, read_disk};
 use crate::leader::delivery::Summary;
 use crate::partition::EventReader;
 
@@ -32,10 +32,9 @@ impl Inspector<'_> {
         search: Search,
     ) -> Result<SearchResult, HubError> {
         let routes = self.leader.facts().routes.load_full();
-        let streams = list_streams(&routes);
-        let readers = streams
-            .into_iter()
-            .map(|stream| self.leader.event_logs().open_reader(partition, stream));
+        let streams = routes.all_streams();
+        let readers =
+            streams.into_iter().map(|stream| self.leader.state.open_reader(partition, stream));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         let tap = search.device.as_ref().and_then(|device| self.leader.facts().taps.find(device));
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();

@@ -39,7 +39,7 @@ impl Inspector<'_> {
         let endpoints = self.list_endpoints();
         let readers = endpoints
             .iter()
-            .map(|(_, stream, _)| self.leader.event_logs().open_reader(partition, *stream));
+            .map(|(_, stream, _)| self.leader.state.open_reader(partition, *stream));
         let readers = readers.collect::<Result<Vec<_>, _>>()?;
         // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
         let positions =

@@ -22,6 +22,7 @@ use ironhub_domain::{HubError, json};
 use super::system::documents::read;
 use super::{Leader, run_blocking};
 use crate::clock;
+use crate::leader::context::unexpected_outcome;
 use crate::leader::query::Queries;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
@@ -46,7 +47,8 @@ impl Jobs<'_> {
     /// Creates a job. It starts at its start time, as soon as there is capacity. Errors: `JobAlreadyExists`,
     /// `TooManyJobs`, `InvalidArgument` for an invalid condition.
     pub(crate) async fn create_job(self, request: JobRequest) -> Result<Job, HubError> {
-        if matches!(target_of(&request.query_condition)?, Source::Jobs) {
+        let target = Target::of_job(&request.query_condition)?;
+        if matches!(target, Target::All(Source::Jobs) | Target::Where(Source::Jobs, _)) {
             return Err(HubError::InvalidArgument(
                 "the targets of a job must be devices or modules".into(),
             ));
@@ -316,18 +318,6 @@ fn count(id: &JobId, queries: &Queries) -> Result<JobStatistics, HubError> {
     queries.contexts().iter().try_fold(JobStatistics::default(), |sum, context| {
         Ok(sum.plus(context.read(|store, partition| records::job_counts(store, partition, id))?))
     })
-}
-
-/// Parses the condition and returns whether the targets are devices or modules.
-fn target_of(condition: &str) -> Result<Source, HubError> {
-    Ok(match Target::of_job(condition)? {
-        Target::Nothing => Source::Devices,
-        Target::All(source) | Target::Where(source, _) => source,
-    })
-}
-
-fn unexpected_outcome(outcome: &Outcome) -> HubError {
-    HubError::Internal(format!("unexpected outcome: {outcome:?}"))
 }
 
 /// Lifecycle events of jobs.

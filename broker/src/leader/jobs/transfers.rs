@@ -6,14 +6,11 @@ use ironhub_domain::ids::DeviceId;
 use ironhub_domain::job::JobId;
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob, TransferRequest, admit};
 use ironhub_domain::registry::{ExistingIdentity, IfMatch, PutMode, RegistryOperation};
-use ironhub_domain::twin::Twin;
 use uuid::Uuid;
 
 use super::Jobs;
 use crate::clock;
 use crate::leader::system::documents::read;
-use crate::partition::reader::hub_error;
-use crate::partition::records;
 
 const KIND: DocumentKind = DocumentKind::Transfer;
 
@@ -71,11 +68,6 @@ impl Jobs<'_> {
         }
     }
 
-    /// Cancels a job. Returns `JobNotFound` or `JobFinished` if this is not possible.
-    pub(crate) async fn cancel_transfer(self, id: &str) -> Result<TransferJob, HubError> {
-        self.advance_transfer(id, TransferEvent::Cancel).await
-    }
-
     /// Whether the registry already contains the result of the operation.
     pub(crate) fn is_already_applied(
         self,
@@ -83,27 +75,16 @@ impl Jobs<'_> {
     ) -> Result<bool, HubError> {
         let identity = operation.identity();
         let context = self.leader.state.context(&identity.device);
-        let store = context.store();
-        let partition = context.id();
-        let device = records::device(store, partition, &identity.device).map_err(hub_error)?;
-        let module = identity
-            .module
-            .as_ref()
-            .map(|module| records::module(store, partition, &identity.device, module))
-            .transpose()
-            .map_err(hub_error)?
-            .flatten();
+        let device = context.load_identity(&identity.device)?;
+        let module = match &identity.module {
+            Some(id) => context.load_module(&identity.device, id)?,
+            None => None,
+        };
         let created = match (&identity.module, &module) {
             (None, _) => device.as_ref().map(|device| device.created),
             (Some(_), module) => module.as_ref().map(|module| module.created),
         };
-        let twin = match created {
-            None => None,
-            Some(created) => {
-                let twin = records::twin(store, partition, &identity).map_err(hub_error)?;
-                Some(twin.unwrap_or_else(|| Twin::new(created)))
-            }
-        };
+        let twin = created.map(|created| context.load_twin(&identity, created)).transpose()?;
         let found = ExistingIdentity { device, module, twin };
         let limits = &self.leader.facts().settings.load().twin_limits();
         Ok(operation.is_already_applied(&found, limits, clock::now()))

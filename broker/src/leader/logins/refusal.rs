@@ -15,7 +15,6 @@ use ironhub_api::views::Credentials;
 
 use crate::clock;
 use crate::device_log::{self, Cause, Event, Report, Standing};
-use crate::partition::records;
 
 /// Minimum duration of a refused login. It is much longer than reading the records and checking the keys, so the
 /// response time does not reveal whether the identity exists.
@@ -94,8 +93,7 @@ impl Logins<'_> {
         let record = context.load_identity(device)?;
         let record = record.ok_or_else(|| HubError::DeviceNotFound(device.to_string()))?;
         let Some(module) = module else { return Ok(record.authentication) };
-        let record =
-            context.read(|store, partition| records::module(store, partition, device, module))?;
+        let record = context.load_module(device, module)?;
         Ok(record.ok_or_else(|| HubError::ModuleNotFound(identity.to_string()))?.authentication)
     }
 

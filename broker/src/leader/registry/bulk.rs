@@ -93,21 +93,14 @@ impl IdentityRegistry<'_> {
                     }
                 }
             }
-            RegistryOperation::PutModule { mode, request, twin } => {
+            RegistryOperation::PutModule { mode, request, twin: None } => {
+                self.put_module(mode, request).await.map(drop)
+            }
+            RegistryOperation::PutModule { mode, request, twin: Some(twin) } => {
                 let handle = self.leader.existing_actor(&request.device)?;
                 let put = PutModule { mode, request, fresh: random_values::generate(clock::now()) };
-                match twin {
-                    None => handle
-                        .ask(|actor, reply, ctx| {
-                            actor.put_module(Box::new(put), reply, ctx);
-                        })
-                        .await
-                        .map(drop),
-                    Some(twin) => {
-                        let put = self.with_twin(IdentityPut::Module(put), twin);
-                        handle.ask(|actor, reply, ctx| actor.put_with_twin(put, reply, ctx)).await
-                    }
-                }
+                let put = self.with_twin(IdentityPut::Module(put), twin);
+                handle.ask(|actor, reply, ctx| actor.put_with_twin(put, reply, ctx)).await
             }
             RegistryOperation::DeleteDevice { id, precondition } => {
                 let device = self.leader.existing_actor(&id)?;

@@ -136,19 +136,14 @@ impl IdentityRegistry<'_> {
         module: &ModuleId,
     ) -> Result<ModuleView, HubError> {
         let module = module.clone();
-        self.leader
-            .existing_actor(device)?
-            .ask(move |actor, reply, _| {
-                let _ = reply
-                    .send(actor.load_module(&module).and_then(|record| actor.module_view(record)));
-            })
-            .await
+        let device = self.leader.existing_actor(device)?;
+        device.execute(move |actor, _| actor.module_view(actor.load_module(&module)?)).await
     }
 
     /// The modules of a device, in the order of their ids.
     pub(crate) async fn modules(self, device: &DeviceId) -> Result<Vec<ModuleView>, HubError> {
         let device = self.leader.existing_actor(device)?;
-        device.ask(|actor, reply, _| drop(reply.send(actor.module_views()))).await
+        device.execute(|actor, _| actor.module_views()).await
     }
 
     /// Creates a module, or updates its identity.

@@ -86,17 +86,11 @@ impl Queue {
     ) -> Vec<Item> {
         let latest = now.0.saturating_add(self.settings.lock_seconds.saturating_mul(1000));
         // A lock that ends later was made before the clock was set back.
-        let lapsed: Vec<LockToken> = self
-            .held
-            .iter()
-            .filter(|(_, held)| held.until <= now || held.until.0 > latest)
-            .map(|(lock, _)| *lock)
-            .collect();
+        let lapsed: Vec<_> =
+            self.held.extract_if(|_, held| held.until <= now || held.until.0 > latest).collect();
         let mut ended = Vec::new();
-        for lock in lapsed {
-            if let Some(held) = self.held.remove(&lock) {
-                ended.extend(self.return_items(held.items, true));
-            }
+        for (_, held) in lapsed {
+            ended.extend(self.return_items(held.items, true));
         }
         let is_old = |item: &Item| item.notice.at() <= old_before;
         if self.ready.iter().any(is_old) {
@@ -110,13 +104,9 @@ impl Queue {
 
     /// Takes the next batch, if it is due.
     fn batch(&mut self, now: UnixMs) -> Option<Vec<Item>> {
-        let max = match self.kind {
-            NoticeKind::Feedback => FEEDBACK_BATCH_MAX,
-            NoticeKind::FileUpload => 1,
-        };
-        let wait = match self.kind {
-            NoticeKind::Feedback => FEEDBACK_WAIT.as_millis() as u64,
-            NoticeKind::FileUpload => 0,
+        let (max, wait) = match self.kind {
+            NoticeKind::Feedback => (FEEDBACK_BATCH_MAX, FEEDBACK_WAIT.as_millis() as u64),
+            NoticeKind::FileUpload => (1, 0),
         };
         let due = self.ready.len() >= max || self.flushed.0.abs_diff(now.0) >= wait;
         if self.ready.is_empty() || !due || self.held.len() >= LOCKED_MAX {

@@ -191,8 +191,9 @@ async fn pass(router: &Router, job: &Job, partition: PartitionId, stopped: &watc
     };
     let at_once = (at_once / router.partitions().max(1) as usize).max(1);
     let chunks = stream::unfold(Some(None), |at| async move {
-        let after = at?;
-        let (rows, next) = match open_rows(router, partition, &job.id, after).await {
+        let list =
+            ListUnfinished { partition, job: job.id.clone(), after: at?, max: JOB_ROWS_AT_ONCE };
+        let (rows, next) = match router.call(list).await {
             Ok(chunk) => chunk,
             Err(error) => {
                 tracing::warn!(job = %job.id, %error, "failed to read the targets of a job");
@@ -222,16 +223,6 @@ async fn pass(router: &Router, job: &Job, partition: PartitionId, stopped: &watc
             }
         })
         .await;
-}
-
-async fn open_rows(
-    router: &Router,
-    partition: PartitionId,
-    id: &JobId,
-    after: Option<IdentityId>,
-) -> Result<(Vec<IdentityId>, Option<IdentityId>), HubError> {
-    let job = id.clone();
-    router.call(ListUnfinished { partition, job, after, max: JOB_ROWS_AT_ONCE }).await
 }
 
 /// Returns whether this runner has started the row. If the outcome stayed unknown, the next pass would fail a device that was

@@ -120,9 +120,8 @@ async fn carry_out(
             Err(fault) => faults.push((number, fault)),
         }
     }
-    let carried = try_join_all(devices.into_values().map(|items| async move {
+    let carried = try_join_all(devices.into_iter().map(|(device, items)| async move {
         let mut faults = Vec::new();
-        let device = items.first().map(|(_, item)| item.operation.identity().device);
         for (number, item) in items {
             if let Some(error) = carry_out_one(work, &item, may_be_done).await? {
                 faults.push((number, ItemFault::of(&item, error)));
@@ -130,9 +129,7 @@ async fn carry_out(
                 is_orphaned.store(true, Ordering::Relaxed);
             }
         }
-        if let Some(device) = device {
-            work.router.call(ReleaseDevice { device }).await?;
-        }
+        work.router.call(ReleaseDevice { device }).await?;
         Ok::<_, Stop>(faults)
     }));
     faults.extend(carried.await?.into_iter().flatten());

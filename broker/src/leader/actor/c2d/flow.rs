@@ -9,7 +9,7 @@ use ironhub_domain::partition::Command;
 use ironhub_domain::time::HubTime;
 
 use super::attempts::{HeldMessage, renew};
-use super::queue::{has_expired_lock, is_free, load_queue};
+use super::queue::{has_expired_lock, is_free};
 use super::repeats::DeliveredMessages;
 use crate::clock;
 use crate::defects::Defect;
@@ -79,7 +79,7 @@ impl Flow {
         held: &[HeldDelivery],
         has_stale: bool,
     ) -> Self {
-        let queue = load_queue(identities.context(), &identities.id(session.module()));
+        let queue = identities.context().load_c2d_queue(&identities.id(session.module()));
         let entries = queue.unwrap_or_default().entries;
         let held = held.iter().map(|delivery| {
             let entry = entries.iter().find(|entry| entry.sequence == delivery.sequence);
@@ -156,7 +156,7 @@ impl Flow {
             return Break(Step::Wait);
         }
         let identity = identities.id(session.module());
-        let queue = match load_queue(identities.context(), &identity) {
+        let queue = match identities.context().load_c2d_queue(&identity) {
             Ok(queue) => queue,
             Err(error) => {
                 tracing::error!(%error, "failed to read a C2D queue");

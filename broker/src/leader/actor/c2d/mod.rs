@@ -29,7 +29,7 @@ use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
 use attempts::CountedAttempts;
 use flow::{Flow, LockPlan};
-use queue::{has_expired_lock, is_free, load_queue};
+use queue::{has_expired_lock, is_free};
 use repeats::DeliveredMessages;
 
 pub(super) use attempts::HeldMessage;
@@ -273,7 +273,7 @@ impl C2d {
         identities.check_may_act(module)?;
         let context = identities.context();
         let identity = identities.id(module);
-        let queue = load_queue(context, &identity)?;
+        let queue = context.load_c2d_queue(&identity)?;
         let now = clock::hub_time();
         let skip = clock::find_doubtful(&queue);
         if !queue.entries.iter().any(|entry| is_free(entry, now) && !skip.contains(&entry.sequence))
@@ -314,7 +314,7 @@ impl C2d {
     ) -> Option<Command> {
         let identity = identities.id(module);
         let now = clock::hub_time();
-        let queue = load_queue(identities.context(), &identity);
+        let queue = identities.context().load_c2d_queue(&identity);
         // Another command may have done the work in the meantime.
         if queue.is_ok_and(|queue| queue.next_due().is_none_or(|due| now.running < due)) {
             return None;

@@ -13,7 +13,6 @@ use ironhub_domain::c2d::{C2dMessage, Delivery, Entry, LockToken, Queue, Settlem
 use ironhub_domain::ids::{IdentityId, ModuleId, parse_uuid};
 use ironhub_domain::time::{HubTime, RunningMs};
 
-use super::queue::{load_message, load_queue};
 use crate::clock;
 use crate::leader::context::PartitionContext;
 
@@ -73,10 +72,11 @@ impl DeliveredMessages {
         if let Some(sequence) = self.find_completed(identity.module.as_ref(), wanted, now) {
             return Ok(Some(sequence));
         }
-        let queue = load_queue(context, identity)?;
+        let queue = context.load_c2d_queue(identity)?;
         let doubtful = clock::find_doubtful(&queue);
         for entry in possible_copies(&queue, &doubtful, message, now) {
-            if load_message(context, identity, entry)?.as_ref().and_then(digest) == Some(wanted) {
+            let queued = context.load_c2d_message(identity, entry.sequence)?;
+            if queued.as_ref().and_then(digest) == Some(wanted) {
                 return Ok(Some(entry.sequence));
             }
         }

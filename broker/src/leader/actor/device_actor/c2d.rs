@@ -15,7 +15,6 @@ use crate::leader::actor::c2d::{Enqueue, HeldMessage, PendingLock, Step};
 use crate::leader::actor::reply::Reply;
 use crate::leader::context::unexpected_outcome;
 use crate::metrics::device as meters;
-use crate::partition::records;
 
 /// Delay before a failed command is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -129,11 +128,7 @@ impl DeviceActor {
 
     /// Names the message with this lock, for a tap.
     fn name_lock(&self, module: Option<&ModuleId>, lock: LockToken) -> Option<String> {
-        let identity = self.identities.id(module);
-        let context = self.identities.context();
-        let queue = context
-            .read(|store, partition| records::c2d_queue(store, partition, &identity))
-            .ok()?;
+        let queue = self.identities.context().load_c2d_queue(&self.identities.id(module)).ok()?;
         let entry =
             queue.entries.iter().find(|entry| entry.lock.is_some_and(|held| held.token == lock))?;
         Some(name_message(entry.message_id.as_deref(), entry.sequence))

@@ -43,10 +43,8 @@ impl DeviceActor {
     }
 
     /// Returns the correlation id of the oldest unfinished upload.
-    pub(crate) fn oldest_upload(&self, reply: Reply<Option<String>>) {
-        let oldest =
-            self.load_uploads().map(|tickets| Some(tickets.into_iter().next()?.correlation_id));
-        let _ = reply.send(oldest);
+    pub(crate) fn oldest_upload(&self) -> Result<Option<String>, HubError> {
+        Ok(self.load_uploads()?.into_iter().next().map(|ticket| ticket.correlation_id))
     }
 
     fn load_uploads(&self) -> Result<Vec<UploadTicket>, HubError> {

@@ -194,17 +194,12 @@ impl DeviceHandle {
         self.slot.written.add(CHANGE_BYTES + bytes, self.slot.shares());
     }
 
-    /// Executes a change of `bytes` bytes that the device requests. Like telemetry, these changes are limited to the
+    /// Counts a change that the device requests, or returns `Busy`. Like telemetry, these changes are limited to the
     /// device's share of the disk. Unlike telemetry, they continue when the hub refuses telemetry.
-    pub(crate) fn within_disk_share<T>(
-        &self,
-        bytes: usize,
-        change: impl FnOnce() -> Result<T, HubError>,
-    ) -> Result<T, HubError> {
+    pub(crate) fn count_own_change(&self) -> Result<(), HubError> {
         self.slot.written.check(self.slot.shares())?;
-        let accepted = change()?;
-        self.count_change(bytes);
-        Ok(accepted)
+        self.count_change(0);
+        Ok(())
     }
 
     /// Stores the messages of one HTTPS request, whose credentials are already verified. Returns when they are durable.
@@ -233,15 +228,12 @@ impl DeviceHandle {
         module: Option<ModuleId>,
         credentials: Credentials,
     ) -> Result<Connected, HubError> {
-        self.ask(move |actor, reply, _| {
-            let _ = reply.send(actor.authenticate(module.as_ref(), &credentials));
-        })
-        .await
+        self.execute(move |actor, _| actor.authenticate(module.as_ref(), &credentials)).await
     }
 
     /// The identity and presence of the device.
     pub(crate) async fn view(&self) -> Result<DeviceView, HubError> {
-        self.ask(|actor, reply, _| drop(reply.send(actor.device_view(None)))).await
+        self.execute(|actor, _| actor.device_view(None)).await
     }
 
     /// Creates the device, or updates its identity.
@@ -273,6 +265,14 @@ impl DeviceHandle {
         request: impl FnOnce(&mut DeviceActor, Reply<T>, &mut Ctx) + Send + 'static,
     ) -> Result<T, HubError> {
         self.call(|reply| Call::Run(Box::new(move |actor, ctx| request(actor, reply, ctx)))).await
+    }
+
+    /// Like [`Self::ask`], for a request that the actor answers at once.
+    pub(crate) fn execute<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(&mut DeviceActor, &mut Ctx) -> Result<T, HubError> + Send + 'static,
+    ) -> impl Future<Output = Result<T, HubError>> {
+        self.ask(|actor, reply, ctx| drop(reply.send(request(actor, ctx))))
     }
 
     /// Lets the actor process a request without a reply. Returns when the request is in the mailbox.
@@ -349,17 +349,13 @@ impl DeviceHandle {
         let waited_seconds = seconds(invocation.call.connect_timeout);
         let (sent, mut dispatched) = Reply::channel();
         let target = module.clone();
-        let patience = self.ask(move |actor, reply, ctx| {
-            let _ = reply.send(Ok(actor.invoke(target.as_ref(), invocation, sent, ctx)));
-        });
+        let patience = self
+            .execute(move |actor, ctx| Ok(actor.invoke(target.as_ref(), invocation, sent, ctx)));
         let patience = patience.await?;
         let partition = self.context().partition();
         let give_up = async {
             sleep(patience).await;
-            let is_unreachable = self.ask(move |actor, reply, _| {
-                let _ = reply.send(Ok(actor.is_unreachable(module.as_ref())));
-            });
-            match is_unreachable.await {
+            match self.execute(move |actor, _| Ok(actor.is_unreachable(module.as_ref()))).await {
                 Ok(true) => HubError::SessionUnreachable,
                 Ok(false) => HubError::NotOnline { waited_seconds },
                 Err(error) => error,

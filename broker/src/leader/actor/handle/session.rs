@@ -84,9 +84,7 @@ impl DeviceHandle {
         }
         let actor_port = port.clone();
         let start = request.start;
-        let resumed = self.ask(|actor, reply, ctx| {
-            let _ = reply.send(actor.resume(*request, actor_port, ctx));
-        });
+        let resumed = self.execute(|actor, ctx| actor.resume(*request, actor_port, ctx));
         Ok(resumed.await?.map(|key| SessionHandle::new(self.clone(), key, port, start)))
     }
 }
@@ -191,10 +189,9 @@ impl SessionHandle {
         tokio::spawn(async move {
             let renewed = async {
                 let login = login.await?;
-                let renewed = handle.ask(move |actor, reply, _| {
-                    let _ = reply.send(actor.renew(&key, &credentials, login.as_ref()));
-                });
-                renewed.await
+                handle
+                    .execute(move |actor, _| actor.renew(&key, &credentials, login.as_ref()))
+                    .await
             };
             port.reply(number, renewed.await);
         });

@@ -6,7 +6,6 @@ use ironhub_domain::device::{Authentication, DeviceIdentity, ModuleIdentity};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use crate::leader::context::{NodeFacts, PartitionContext};
-use crate::partition::records;
 
 /// The credential on which a session depends. The session ends when the credential is removed. Contains no secrets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -130,11 +129,9 @@ pub(crate) fn is_valid(
     let (Some(device), Some(proof)) = (device, Proof::from_mark(mark)) else { return Ok(false) };
     let is_registered = match &identity.module {
         None => proof.is_still_valid(&RegisteredCredentials::device(&device)),
-        Some(id) => context
-            .read(|store, partition| records::module(store, partition, &device.id, id))?
-            .is_some_and(|module| {
-                proof.is_still_valid(&RegisteredCredentials::module(&module, &device))
-            }),
+        Some(id) => context.load_module(&device.id, id)?.is_some_and(|module| {
+            proof.is_still_valid(&RegisteredCredentials::module(&module, &device))
+        }),
     };
     Ok(is_registered && proof.is_backed_by(context.facts()))
 }

@@ -155,7 +155,7 @@ fn a_certificate_authority_is_valid_while_it_is_registered_and_verified() {
         assert!(!auth().await);
         put_authority(&hub, true).await;
         assert!(auth().await);
-        assert_eq!(hub.leader.authorities().len(), 1);
+        assert_eq!(hub.frontend_router().authorities().len(), 1);
         hub.leader.system_records().delete_authority("ca", None).await.unwrap();
         assert!(!auth().await);
         let unknown = hub.leader.system_records().delete_authority("ca", None).await;

@@ -261,16 +261,19 @@ fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
         let gateway = tree.device("gw1").await;
         for size in [1, 7, 1000] {
             let mut found = Vec::new();
-            let mut at = ScopePosition::default();
-            while !router.gateways().is_scope_end(&at) {
-                let page =
-                    router.gateways().scope_page(&gateway, &gateway.id, at, size).await.unwrap();
+            let mut next = Some(ScopePosition::default());
+            while let Some(at) = next {
+                let page = router
+                    .gateways()
+                    .scope_identities(&gateway, &gateway.id, at, size)
+                    .await
+                    .unwrap();
                 assert!(page.devices.len() + page.modules.len() <= size);
                 found.extend(page.devices.iter().map(|device| device.id.to_string()));
                 found.extend(
                     page.modules.iter().map(|module| format!("{}/{}", module.device, module.id)),
                 );
-                at = page.position().clone();
+                next = page.next;
             }
             let count = found.len();
             found.sort();
@@ -283,7 +286,7 @@ fn a_scope_lists_each_child_once_and_is_visible_to_gateways_above_it() {
             let gateway = tree.device(gateway).await;
             router
                 .gateways()
-                .scope_page(&gateway, &id(edge), ScopePosition::default(), 9)
+                .scope_identities(&gateway, &id(edge), ScopePosition::default(), 9)
                 .await
                 .is_ok()
         };
