@@ -246,10 +246,19 @@ impl TestHub {
         identity: &IdentityId,
         start: SessionStart,
     ) -> Result<Client, ironhub_domain::HubError> {
+        self.connect_with(identity, key_token(identity, KEY), start).await
+    }
+
+    pub async fn connect_with(
+        &self,
+        identity: &IdentityId,
+        credentials: Credentials,
+        start: SessionStart,
+    ) -> Result<Client, ironhub_domain::HubError> {
         let sink = Arc::new(Sink::default());
         let request = ConnectRequest {
             identity: identity.clone(),
-            credentials: key_token(identity, KEY),
+            credentials,
             start,
             model_id: None,
             protocol: "test",

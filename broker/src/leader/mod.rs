@@ -21,6 +21,8 @@ pub mod query;
 mod random_values;
 mod registry;
 pub(crate) mod system;
+#[cfg(test)]
+mod test_steps;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

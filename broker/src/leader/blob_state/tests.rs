@@ -1,12 +1,11 @@
 //! Tests of the lease clock with a hub in memory.
 
 use super::*;
-use crate::hub::test_hub::{TestHub, run};
+use crate::leader::test_steps::run_with_hub;
 
 #[test]
 fn a_node_with_an_empty_disk_is_not_ahead_of_the_lease_clock_of_its_hub() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let clock = Arc::new(LeaseClock::default());
         let blobs = PartitionBlobs::new(hub.leader.clone(), clock.clone()).unwrap();
         // The other nodes have run for an hour, and were stopped for the rest of the time.

@@ -227,17 +227,6 @@ impl Jobs<'_> {
         .await?
     }
 
-    /// The result of a job for one identity.
-    #[cfg(test)]
-    pub(crate) fn device_job(
-        self,
-        job: &JobId,
-        identity: &IdentityId,
-    ) -> Result<Option<ironhub_domain::job::DeviceJob>, HubError> {
-        let partition = self.leader.state.partition_of(&identity.device);
-        records::device_job(self.leader.state.store(), partition, job, identity).map_err(hub_error)
-    }
-
     /// Updates the result of a job for one identity. Returns whether the record changed.
     pub(crate) async fn update_device_job(
         self,

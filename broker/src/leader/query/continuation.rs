@@ -127,22 +127,18 @@ mod tests {
         let error =
             |key: TokenKey, token: &str, query| key.open(token, query).unwrap_err().to_string();
         assert!(error(key("k"), &token, "SELECT * FROM devices.modules").contains("another query"));
-        assert!(error(key("l"), &token, QUERY).contains("invalid continuation token"));
+        let is_invalid =
+            |key, token: &str| error(key, token, QUERY).contains("invalid continuation token");
+        assert!(is_invalid(key("l"), &token));
         for forged in ["", "x", "AAAA", "not base64!", &token[1..], &"A".repeat(5000)] {
-            assert!(
-                error(key("k"), forged, QUERY).contains("invalid continuation token"),
-                "{forged}"
-            );
+            assert!(is_invalid(key("k"), forged), "{forged}");
         }
         let bytes = BASE64.decode(&token).unwrap();
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 1;
             let changed = BASE64.encode(changed);
-            assert!(
-                error(key("k"), &changed, QUERY).contains("invalid continuation token"),
-                "byte {at}"
-            );
+            assert!(is_invalid(key("k"), &changed), "byte {at}");
         }
     }
 }

@@ -17,6 +17,7 @@ use super::policy_limits::QUERIES_MAX;
 use super::{QueryPage, QueryRow};
 pub(crate) use crate::hub::test_hub::run;
 use crate::hub::test_hub::{Disks, TestHub, device, module};
+use crate::leader::test_steps::{device_named, run_with_hub};
 
 const DEVICES: usize = 1200;
 /// The shared access policy of the caller.
@@ -37,10 +38,14 @@ async fn hub() -> TestHub {
         }
     }
     for items in items.chunks(100) {
-        let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
-        assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
+        import(&hub, items).await;
     }
     hub
+}
+
+async fn import(hub: &TestHub, items: &[Value]) {
+    let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
+    assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
 }
 
 async fn index_tags(hub: &TestHub, paths: &[&str]) {
@@ -133,8 +138,7 @@ fn results_do_not_depend_on_indexes_or_page_sizes() {
 
 #[test]
 fn connected_devices_are_found_by_index() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let text =
             "SELECT deviceId, moduleId FROM devices.modules WHERE connectionState = 'Connected'";
         let other = text.replace("= 'Connected'", "= 'Disconnected'");
@@ -178,8 +182,7 @@ fn top_applies_to_all_pages_and_groups_are_one_page() {
 
 #[test]
 fn a_page_of_large_twins_has_fewer_rows() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let items: Vec<Value> = (0..100)
             .map(|n| {
                 let text = "x".repeat(3000);
@@ -189,8 +192,7 @@ fn a_page_of_large_twins_has_fewer_rows() {
             })
             .collect();
         for items in items.chunks(10) {
-            let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
-            assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
+            import(&hub, items).await;
         }
         let first = page(&hub, "SELECT * FROM devices", 1000, None).await;
         assert!((10..100).contains(&first.rows.len()), "{}", first.rows.len());
@@ -249,17 +251,13 @@ fn targets_can_be_listed_and_counted() {
 fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
-        for n in 0..6 {
-            hub.create(&format!("n{n}")).await;
-        }
+        let hub = TestHub::with_devices(&disks, (0..6).map(|n| format!("n{n}"))).await;
         let text = "SELECT deviceId FROM devices";
         let first = page(&hub, text, 2, None).await;
         let last = &name(&first.rows[1])[13..15];
         let last = ironhub_domain::ids::DeviceId::new(last).unwrap();
         hub.leader.registry().delete_identity(&last, None).await.unwrap();
-        hub.stop();
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
+        let hub = hub.restart_from(&disks).await;
         let rest = page(&hub, text, 10, first.continuation.as_deref()).await;
         let found: BTreeSet<String> = first.rows.iter().chain(&rest.rows).map(name).collect();
         assert_eq!((found.len(), rest.rows.len()), (6, 4));
@@ -268,8 +266,7 @@ fn a_token_is_valid_after_a_restart_and_after_its_row_was_deleted() {
 
 #[test]
 fn concurrent_queries_are_limited() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let queries = hub.leader.queries();
         let text = "SELECT * FROM devices";
         let all: Vec<_> =

@@ -3,6 +3,7 @@ use ironhub_domain::registry::{RegenerateRequest, bulk};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::run_with_hub;
 use ironhub_api::session::CloseReason;
 
 /// The errors of a bulk request, as identity and code.
@@ -22,8 +23,7 @@ fn id(text: &str) -> DeviceId {
 
 #[test]
 fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let created = faults(
             &hub,
             json!([
@@ -47,17 +47,13 @@ fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
                 "b DeviceNotFound"
             ]
         );
-        let twin = hub.leader.devices().twin(&id("a").into()).await.unwrap().twin;
+        let twin = hub.twin_view(&id("a").into()).await.twin;
         assert_eq!(twin.tags["t"], 1);
         let module = ironhub_domain::ids::ModuleId::new("m").unwrap();
-        let twin =
-            hub.leader.devices().twin(&IdentityId::module(id("a"), module)).await.unwrap().twin;
+        let twin = hub.twin_view(&IdentityId::module(id("a"), module)).await.twin;
         assert_eq!(twin.desired.values["x"], 1);
         assert!(!hub.leader.registry().identity(&id("c")).await.unwrap().identity.is_enabled());
-        assert_eq!(
-            hub.leader.devices().twin(crate::hub::test_hub::module()).await.unwrap().twin.tags["y"],
-            2
-        );
+        assert_eq!(hub.twin_view(crate::hub::test_hub::module()).await.twin.tags["y"], 2);
         let deleted = faults(
             &hub,
             json!([
@@ -75,10 +71,8 @@ fn all_import_modes_work_and_errors_have_the_order_of_the_items() {
 
 #[test]
 fn a_session_is_notified_of_an_imported_twin() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(DESIRED).await;
         let keys = json!({"symmetricKey": {"primaryKey": KEY, "secondaryKey": KEY}});
         let item = json!([{
             "id": "d", "importMode": "update", "authentication": keys,
@@ -92,8 +86,7 @@ fn a_session_is_notified_of_an_imported_twin() {
 
 #[test]
 fn regenerated_keys_replace_the_old_ones_and_close_their_sessions() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let rotate = async |key: &str| {
@@ -120,18 +113,8 @@ fn regenerated_keys_replace_the_old_ones_and_close_their_sessions() {
             assert_eq!(client.sink.close_reason(), Some(CloseReason::Rekeyed));
         }
         for (identity, keys) in [device(), module()].into_iter().zip(new) {
-            hub.leader
-                .logins()
-                .authenticate(identity, &key_token(identity, &keys.primary))
-                .await
-                .unwrap();
-            assert!(
-                hub.leader
-                    .logins()
-                    .authenticate(identity, &key_token(identity, KEY))
-                    .await
-                    .is_err()
-            );
+            hub.log_in(identity, &key_token(identity, &keys.primary)).await.unwrap();
+            assert!(hub.log_in(identity, &key_token(identity, KEY)).await.is_err());
         }
     });
 }

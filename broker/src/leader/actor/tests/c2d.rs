@@ -6,18 +6,15 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::limits::C2D_QUEUE_MAX;
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::run_with_hub;
 use ironhub_api::session::{CloseReason, Features};
 
 #[test]
 fn messages_are_delivered_in_order_within_the_credit() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want_c2d(3);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for_c2d(3).await;
         // Some messages are queued before the subscription and some after it.
-        for body in ["1", "2"] {
-            hub.send_c2d(device(), body).await;
-        }
+        hub.enqueue(&["1", "2"]).await;
         assert_eq!(bodies(&client.c2d(2).await), ["1", "2"]);
         for n in 3..=C2D_QUEUE_MAX {
             hub.send_c2d(device(), &n.to_string()).await;
@@ -29,7 +26,7 @@ fn messages_are_delivered_in_order_within_the_credit() {
         client.session.add_c2d_credit(100);
         let rest = client.c2d(C2D_QUEUE_MAX - 3).await;
         assert!(rest.iter().map(|d| d.sequence).eq(4..=C2D_QUEUE_MAX as u64));
-        let view = hub.leader.registry().identity(&device().device).await.unwrap();
+        let view = hub.device_view().await;
         assert_eq!(view.c2d_count, C2D_QUEUE_MAX as u32, "locked messages count");
     });
 }
@@ -39,15 +36,10 @@ fn settled_messages_are_removed_and_abandoned_ones_are_delivered_again_first() {
     run(|| async {
         let hub = TestHub::with(HubSettings { c2d_deliveries_max: 2, ..Default::default() }).await;
         let client = hub.connect(device()).await;
-        for body in ["1", "2", "3"] {
-            hub.send_c2d(device(), body).await;
-        }
+        hub.enqueue(&["1", "2", "3"]).await;
         client.want_c2d(2);
         let first = client.c2d(2).await;
-        let settle = async |lock, how| {
-            let answer = client.session.settle_c2d(lock, how).unwrap();
-            answer.await.unwrap()
-        };
+        let settle = |lock, how| client.settle(lock, how);
         assert_eq!(settle(first[1].lock, Settlement::Complete).await, Ok(()));
         assert_eq!(settle(first[1].lock, Settlement::Complete).await, Err(HubError::LockLost));
         assert_eq!(settle(LockToken([7; 16]), Settlement::Reject).await, Err(HubError::LockLost));
@@ -65,10 +57,8 @@ fn settled_messages_are_removed_and_abandoned_ones_are_delivered_again_first() {
 
 #[test]
 fn an_abandoned_message_is_delivered_again_within_the_credit() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want_c2d(10);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for_c2d(10).await;
         hub.send_c2d(device(), "1").await;
         for count in 0..3 {
             let delivery = client.c2d(1).await.remove(0);
@@ -82,18 +72,15 @@ fn an_abandoned_message_is_delivered_again_within_the_credit() {
             4,
             "the delivery count includes sent messages"
         );
-        let lost = client.session.settle_c2d(delivery.lock, Settlement::Complete).unwrap();
-        assert_eq!(lost.await.unwrap(), Err(HubError::LockLost));
+        let lost = client.settle(delivery.lock, Settlement::Complete).await;
+        assert_eq!(lost, Err(HubError::LockLost));
     });
 }
 
 #[test]
 fn locks_are_released_when_their_session_ends_or_is_replaced() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        for body in ["1", "2"] {
-            hub.send_c2d(device(), body).await;
-        }
+    run_with_hub(async |hub| {
+        hub.enqueue(&["1", "2"]).await;
         let mut client = hub.connect(device()).await;
         for round in 0..4 {
             client.want_c2d(5);
@@ -111,8 +98,7 @@ fn locks_are_released_when_their_session_ends_or_is_replaced() {
         }
         // The locks of a pending command are released, too.
         client.want_c2d(5);
-        let next = hub.connect(device()).await;
-        next.want_c2d(5);
+        let next = hub.connect_for_c2d(5).await;
         assert_eq!(bodies(&next.c2d(2).await), ["1", "2"]);
         // The messages are also released for HTTPS requests, but not before the session has ended.
         assert_eq!(hub.leader.devices().receive_c2d(device()).await, Ok(None));
@@ -133,16 +119,14 @@ fn unsent_messages_and_attempts_within_a_minute_do_not_count() {
         let hub = TestHub::with(HubSettings { c2d_deliveries_max: 2, ..Default::default() }).await;
         hub.send_c2d(device(), "1").await;
         for _ in 0..4 {
-            let client = hub.connect(device()).await;
-            client.want_c2d(5);
+            let client = hub.connect_for_c2d(5).await;
             while client.sink.is_empty() {
                 tokio::task::yield_now().await;
             }
         }
         // A device on a bad line loses its connections, but not the message.
         for count in [0, 1, 1, 1] {
-            let client = hub.connect(device()).await;
-            client.want_c2d(5);
+            let client = hub.connect_for_c2d(5).await;
             assert_eq!(client.c2d(1).await[0].delivery_count, count);
         }
     });
@@ -152,21 +136,14 @@ fn unsent_messages_and_attempts_within_a_minute_do_not_count() {
 fn a_restart_releases_the_locks_of_sessions_but_not_of_requests() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
-        for body in ["1", "2"] {
-            hub.send_c2d(device(), body).await;
-        }
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
+        hub.enqueue(&["1", "2"]).await;
         let of_request = hub.leader.devices().receive_c2d(device()).await.unwrap().unwrap();
-        let client = hub.connect(device()).await;
-        client.want_c2d(5);
+        let client = hub.connect_for_c2d(5).await;
         assert_eq!(bodies(&client.c2d(1).await), ["2"]);
-        hub.stop();
-
-        let hub = TestHub::start(&disks, Default::default()).await;
+        let hub = hub.restart_from(&disks).await;
         assert_eq!(hub.leader.devices().receive_c2d(device()).await.unwrap(), None, "still locked");
-        let client = hub.connect(device()).await;
-        client.want_c2d(5);
+        let client = hub.connect_for_c2d(5).await;
         assert_eq!(bodies(&client.c2d(1).await), ["2"]);
         let settled =
             hub.leader.devices().settle_c2d(device(), of_request.lock, Settlement::Abandon).await;
@@ -178,8 +155,7 @@ fn a_restart_releases_the_locks_of_sessions_but_not_of_requests() {
 
 #[test]
 fn a_session_without_subscription_or_credit_locks_no_messages() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let client = hub.connect(device()).await;
         hub.send_c2d(device(), "1").await;
         client.session.add_c2d_credit(1);
@@ -200,23 +176,20 @@ fn a_session_without_subscription_or_credit_locks_no_messages() {
 
 #[test]
 fn a_session_with_a_full_buffer_is_closed_without_losing_messages() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let client = hub.connect(device()).await;
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
         client.want_c2d(5);
         hub.send_c2d(device(), "1").await;
         assert_eq!(client.sink.wait_for_close().await, CloseReason::Slow);
-        let next = hub.connect(device()).await;
-        next.want_c2d(5);
+        let next = hub.connect_for_c2d(5).await;
         assert_eq!(bodies(&next.c2d(1).await), ["1"]);
     });
 }
 
 #[test]
 fn a_device_and_its_module_have_separate_queues() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         of_device.want_c2d(5);
@@ -228,9 +201,8 @@ fn a_device_and_its_module_have_separate_queues() {
         assert_eq!(bodies(&to_device), ["to the device"]);
         assert_eq!(bodies(&to_module), ["to the module"]);
         // A lock is valid only for its own identity.
-        let foreign =
-            of_device.session.settle_c2d(to_module[0].lock, Settlement::Complete).unwrap();
-        assert_eq!(foreign.await.unwrap(), Err(HubError::LockLost));
+        let foreign = of_device.settle(to_module[0].lock, Settlement::Complete).await;
+        assert_eq!(foreign, Err(HubError::LockLost));
         let settle = |how| hub.leader.devices().settle_c2d(device(), to_module[0].lock, how);
         assert_eq!(settle(Settlement::Reject).await, Err(HubError::LockLost));
         let id = module().module.clone().unwrap();
@@ -240,8 +212,7 @@ fn a_device_and_its_module_have_separate_queues() {
 
 #[test]
 fn expired_messages_of_inactive_devices_are_removed() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         // A change of the settings is in force for the next message.
         let settings = HubSettings { c2d_ttl_seconds: 0, ..HubSettings::default() };
         hub.state.facts().settings.replace(settings);
@@ -250,11 +221,7 @@ fn expired_messages_of_inactive_devices_are_removed() {
             directory.passivate(Duration::ZERO);
         }
         let sweeper = hub.maintain_partitions();
-        loop {
-            let view = hub.leader.registry().identity(&device().device).await.unwrap();
-            if view.c2d_count == 0 {
-                break;
-            }
+        while hub.device_view().await.c2d_count > 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         sweeper.abort();
@@ -263,8 +230,7 @@ fn expired_messages_of_inactive_devices_are_removed() {
 
 #[test]
 fn a_repeated_message_is_recognized_by_its_uuid() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let send = async |id: &str, body: &str| {
             let mut message = message(body);
             message.system.message_id = Some(id.into());
@@ -274,11 +240,9 @@ fn a_repeated_message_is_recognized_by_its_uuid() {
             ["2c1f9e1c-0d58-4c7e-9d2a-4f1f4fbb6d01", "2c1f9e1c-0d58-4c7e-9d2a-4f1f4fbb6d02"];
         // While it is in the queue.
         assert_eq!(send(first, "1").await, send(first, "1").await);
-        let client = hub.connect(device()).await;
-        client.want_c2d(10);
+        let client = hub.connect_for_c2d(10).await;
         let delivered = client.c2d(1).await;
-        let settled = client.session.settle_c2d(delivered[0].lock, Settlement::Complete).unwrap();
-        settled.await.unwrap().unwrap();
+        client.settle(delivered[0].lock, Settlement::Complete).await.unwrap();
         // After its delivery.
         assert_eq!(send(first, "1").await, delivered[0].sequence);
         // Another message with this id, and one that the device refused, are no repetitions.
@@ -287,8 +251,7 @@ fn a_repeated_message_is_recognized_by_its_uuid() {
         for settlement in [Settlement::Reject, Settlement::Complete] {
             let again = client.c2d(1).await;
             assert_eq!(bodies(&again), ["other"]);
-            let settled = client.session.settle_c2d(again[0].lock, settlement).unwrap();
-            settled.await.unwrap().unwrap();
+            client.settle(again[0].lock, settlement).await.unwrap();
             send(first, "other").await;
         }
         // Other ids may occur several times.

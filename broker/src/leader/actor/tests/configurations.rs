@@ -5,12 +5,12 @@ use ironhub_domain::configuration::{
     Configuration, ConfigurationId, ConfigurationRequest, DirectContent, StoredConfiguration,
 };
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::{device_named, run_with_hub};
 
 fn id(name: &str) -> ConfigurationId {
     ConfigurationId::new(name).unwrap()
@@ -20,6 +20,10 @@ async fn put(hub: &TestHub, name: &str, body: Value, if_match: Option<&str>) -> 
     let request = ConfigurationRequest::parse(id(name), body.to_string().as_bytes()).unwrap();
     let if_match = if_match.map(IfMatch::parse);
     hub.leader.configurator().put_configuration(request, if_match.as_ref()).await.unwrap()
+}
+
+async fn delete(hub: &TestHub, name: &str, if_match: Option<&IfMatch>) {
+    hub.leader.configurator().delete_configuration(&id(name), if_match).await.unwrap();
 }
 
 /// A configuration that sets these paths below the desired properties of devices.
@@ -36,7 +40,7 @@ fn device_content(target: &str, priority: u32, values: Value) -> Value {
 
 /// The desired properties of the identity, and the status of each configuration.
 async fn state(hub: &TestHub, identity: &IdentityId) -> (Value, Value) {
-    let twin = hub.leader.devices().twin(identity).await.unwrap().twin;
+    let twin = hub.twin_view(identity).await.twin;
     let configurations = twin.service_view().remove("configurations").unwrap_or(json!({}));
     (twin.desired.values.into(), configurations)
 }
@@ -72,14 +76,12 @@ async fn settled(hub: &TestHub) {
 
 #[test]
 fn a_twin_is_configured_when_it_meets_the_condition_and_reset_when_it_no_longer_does() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.set_desired(device(), r#"{"own":1}"#).await;
         let body = device_content("tags.floor = 3", 1, json!({ "t": 66, "fan.speed": 2 }));
         put(&hub, "a", body, None).await;
         check(&hub, device(), json!({ "own": 1 }), &[]).await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let client = hub.connect_for(DESIRED).await;
         client.next_desired().await;
         hub.set_tags(device(), r#"{"floor":3}"#).await;
         check(&hub, device(), json!({"own":1,"t":66,"fan":{"speed":2}}), &[("a", "Applied")]).await;
@@ -92,26 +94,21 @@ fn a_twin_is_configured_when_it_meets_the_condition_and_reset_when_it_no_longer_
 
 #[test]
 fn changes_of_configured_properties_are_reverted() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         put(&hub, "a", device_content("*", 1, json!({ "t": 66 })), None).await;
         let version = hub.set_desired(device(), r#"{"t":1,"u":2}"#).await;
         check(&hub, device(), json!({ "t": 66, "u": 2 }), &[("a", "Applied")]).await;
-        let twin = hub.leader.devices().twin(device()).await.unwrap().twin;
+        let twin = hub.twin_view(device()).await.twin;
         assert_eq!(twin.desired.version, version + 1);
         // The twin already has the configured values, so it does not change again.
         hub.set_tags(device(), r#"{"x":1}"#).await;
-        assert_eq!(
-            hub.leader.devices().twin(device()).await.unwrap().twin.desired.version,
-            version + 1
-        );
+        assert_eq!(hub.twin_view(device()).await.twin.desired.version, version + 1);
     });
 }
 
 #[test]
 fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.roll_out();
         put(&hub, "low", device_content("*", 1, json!({ "t": 1, "u": 1 })), None).await;
         put(&hub, "high", device_content("*", 2, json!({ "t": 2 })), None).await;
@@ -120,17 +117,13 @@ fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
         settled(&hub).await;
         let all = [("high", "Applied"), ("low", "Applied"), ("mute", "Targeted")];
         check(&hub, device(), json!({ "t": 2, "u": 1 }), &all).await;
-        hub.leader
-            .configurator()
-            .delete_configuration(&id("high"), Some(&IfMatch::Any))
-            .await
-            .unwrap();
+        delete(&hub, "high", Some(&IfMatch::Any)).await;
         becomes(&hub, device(), json!({ "t": 1, "u": 1 })).await;
         // A changed configuration releases the properties that it no longer sets.
         put(&hub, "low", device_content("*", 1, json!({ "v": 1 })), Some("*")).await;
         becomes(&hub, device(), json!({ "t": 0, "v": 1 })).await;
-        hub.leader.configurator().delete_configuration(&id("low"), None).await.unwrap();
-        hub.leader.configurator().delete_configuration(&id("mute"), None).await.unwrap();
+        delete(&hub, "low", None).await;
+        delete(&hub, "mute", None).await;
         becomes(&hub, device(), json!({})).await;
         settled(&hub).await;
         check(&hub, device(), json!({}), &[]).await;
@@ -140,8 +133,7 @@ fn the_highest_priority_wins_and_the_next_one_replaces_it_when_it_is_deleted() {
 
 #[test]
 fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.roll_out();
         let own = json!({
             "targetCondition": "FROM devices.modules WHERE tags.kind = 'camera'",
@@ -159,7 +151,7 @@ fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
         let both = [("edge", "Applied"), ("own", "Applied")];
         check(&hub, module(), json!({ "fps": 5, "edge": true }), &both).await;
         check(&hub, device(), json!({}), &[("edge", "Applied")]).await;
-        hub.leader.configurator().delete_configuration(&id("edge"), None).await.unwrap();
+        delete(&hub, "edge", None).await;
         becomes(&hub, module(), json!({ "fps": 5 })).await;
         settled(&hub).await;
         check(&hub, device(), json!({}), &[]).await;
@@ -170,12 +162,11 @@ fn modules_are_selected_by_their_own_twin_or_by_that_of_their_device() {
 
 #[test]
 fn new_devices_are_configured_when_they_are_created() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         put(&hub, "a", device_content("STARTSWITH(deviceId, 'e')", 1, json!({ "t": 1 })), None)
             .await;
         hub.create("e").await;
-        let e = IdentityId::device(ironhub_domain::ids::DeviceId::new("e").unwrap());
+        let e = device_named("e");
         check(&hub, &e, json!({ "t": 1 }), &[("a", "Applied")]).await;
         check(&hub, device(), json!({}), &[]).await;
     });
@@ -185,19 +176,16 @@ fn new_devices_are_configured_when_they_are_created() {
 fn an_interrupted_rollout_continues_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
-        hub.create("d").await;
-        hub.create("e").await;
+        let hub = TestHub::with_devices(&disks, ["d", "e"]).await;
         // No rollout runs here: the node stops before it starts.
         put(&hub, "a", device_content("*", 1, json!({ "t": 1 })), None).await;
         put(&hub, "b", device_content("*", 2, json!({ "u": 1 })), None).await;
         hub.set_tags(device(), r#"{"x":1}"#).await;
-        hub.leader.configurator().delete_configuration(&id("b"), None).await.unwrap();
-        hub.stop();
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
+        delete(&hub, "b", None).await;
+        let hub = hub.restart_from(&disks).await;
         hub.roll_out();
         settled(&hub).await;
-        let e = IdentityId::device(ironhub_domain::ids::DeviceId::new("e").unwrap());
+        let e = device_named("e");
         for identity in [device(), &e] {
             check(&hub, identity, json!({ "t": 1 }), &[("a", "Applied")]).await;
         }
@@ -208,8 +196,7 @@ fn an_interrupted_rollout_continues_after_a_restart() {
 
 #[test]
 fn a_configuration_that_exceeds_the_twin_limits_is_not_applied() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let filler = "x".repeat(4000);
         for n in 0..7 {
             hub.set_desired(device(), &json!({ format!("f{n}"): filler }).to_string()).await;
@@ -224,8 +211,7 @@ fn a_configuration_that_exceeds_the_twin_limits_is_not_applied() {
 
 #[test]
 fn metrics_count_targeted_and_applied_twins_and_query_results() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.roll_out();
         hub.create("e").await;
         hub.set_tags(device(), r#"{"x":1}"#).await;
@@ -244,8 +230,7 @@ fn metrics_count_targeted_and_applied_twins_and_query_results() {
 
 #[test]
 fn content_for_one_device_is_applied_once_and_creates_missing_modules_of_edge_devices() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let content = |module: &str| {
             let content = json!({
                 "deviceContent": { "properties.desired.x": 1 },
@@ -273,8 +258,7 @@ fn content_for_one_device_is_applied_once_and_creates_missing_modules_of_edge_de
 fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
-        hub.create("d").await;
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         hub.put_module(PutMode::Create, AuthenticationRequest::Sas(keys(KEY))).await;
         put(
             &hub,
@@ -289,8 +273,7 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
         });
         put(&hub, "away", away, None).await;
         for _ in 0..2 {
-            let client = hub.connect(device()).await;
-            client.want(DESIRED);
+            let client = hub.connect_for(DESIRED).await;
             becomes(&hub, device(), json!({ "t": 1 })).await;
             // A connected device is notified. It may first receive changes that it missed.
             let notice = || async {
@@ -308,8 +291,7 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
         let _clients = (hub.connect(device()).await, hub.connect(module()).await);
         becomes(&hub, device(), json!({ "t": 1 })).await;
         becomes(&hub, module(), json!({})).await;
-        hub.stop();
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
+        let hub = hub.restart_from(&disks).await;
         hub.roll_out();
         hub.maintain_partitions();
         becomes(&hub, device(), json!({})).await;
@@ -319,8 +301,7 @@ fn a_condition_on_the_connection_state_follows_each_connect_and_disconnect() {
 
 #[test]
 fn conditions_are_evaluated_again_after_device_activity() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let condition =
             device_content("lastActivityTime > '2000-01-01T00:00:00Z'", 1, json!({"t": 1}));
         put(&hub, "heard", condition, None).await;

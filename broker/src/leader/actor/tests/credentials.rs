@@ -12,6 +12,7 @@ use ironhub_domain::time::UnixMs;
 
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::{device_named, run_with_hub};
 use ironhub_api::session::CloseReason;
 use ironhub_api::views::Credentials;
 
@@ -67,8 +68,7 @@ pub async fn put_certificate(hub: &TestHub, certificate: &'static str, verified:
 
 #[test]
 fn the_registration_decides_which_credentials_are_valid() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         put_authority(&hub, true).await;
         let sas = || AuthenticationRequest::Sas(keys(KEY));
         let ca = AuthenticationRequest::CertificateAuthority;
@@ -103,8 +103,8 @@ fn the_registration_decides_which_credentials_are_valid() {
             (ca.clone(), key_token(device(), KEY), None),
             (ca, nothing, None),
         ] {
-            hub.update_device(|device| device.authentication = registered.clone()).await;
-            let result = hub.leader.logins().authenticate(device(), &credentials).await;
+            hub.set_authentication(registered.clone()).await;
+            let result = hub.log_in(device(), &credentials).await;
             let what =
                 format!("{registered:?} {:?} {:?}", credentials.token, credentials.certificate);
             match result {
@@ -118,18 +118,12 @@ fn the_registration_decides_which_credentials_are_valid() {
 
 #[test]
 fn a_module_needs_the_credentials_that_are_registered_for_it() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         put_authority(&hub, true).await;
-        let auth = async |credentials| {
-            hub.leader.logins().authenticate(module(), &credentials).await.map(|c| c.auth)
-        };
+        let auth = async |credentials| hub.log_in(module(), &credentials).await.map(|c| c.auth);
         let of_key = AuthMethod { scope: AuthScope::Module, kind: AuthType::SymmetricKey };
         assert_eq!(auth(key_token(module(), KEY)).await, Ok(of_key));
-        hub.update_device(|device| {
-            device.authentication = AuthenticationRequest::Sas(keys(OTHER_KEY));
-        })
-        .await;
+        hub.set_authentication(AuthenticationRequest::Sas(keys(OTHER_KEY))).await;
         assert_eq!(auth(key_token(module(), KEY)).await, Ok(of_key));
         assert!(auth(key_token(module(), THIRD_KEY)).await.is_err());
         let mode = PutMode::Update(IfMatch::Any);
@@ -142,14 +136,9 @@ fn a_module_needs_the_credentials_that_are_registered_for_it() {
 
 #[test]
 fn a_certificate_authority_is_valid_while_it_is_registered_and_verified() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        hub.update_device(|device| {
-            device.authentication = AuthenticationRequest::CertificateAuthority;
-        })
-        .await;
-        let auth =
-            async || hub.leader.logins().authenticate(device(), &certificate("d")).await.is_ok();
+    run_with_hub(async |hub| {
+        hub.set_authentication(AuthenticationRequest::CertificateAuthority).await;
+        let auth = async || hub.log_in(device(), &certificate("d")).await.is_ok();
         assert!(!auth().await);
         put_authority(&hub, false).await;
         assert!(!auth().await);
@@ -173,19 +162,13 @@ fn a_device_key_is_valid_for_its_modules_until_it_is_replaced() {
             hub.put_module(PutMode::Update(IfMatch::Any), authentication).await;
             let by_device = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
             for scope in [module(), device()] {
-                let login =
-                    hub.leader.logins().authenticate(module(), &key_token(scope, KEY)).await;
+                let login = hub.log_in(module(), &key_token(scope, KEY)).await;
                 assert_eq!(login.map(|connected| connected.auth), Ok(by_device));
             }
             let other = key_token(module(), THIRD_KEY);
-            assert!(hub.leader.logins().authenticate(module(), &other).await.is_err());
+            assert!(hub.log_in(module(), &other).await.is_err());
             let client = hub.connect(module()).await;
-            let rekey = async |key| {
-                hub.update_device(|device| {
-                    device.authentication = AuthenticationRequest::Sas(keys(key));
-                })
-                .await;
-            };
+            let rekey = |key| hub.set_authentication(AuthenticationRequest::Sas(keys(key)));
             rekey(KEY).await;
             assert_eq!(client.sink.close_reason(), None);
             rekey(THIRD_KEY).await;
@@ -196,43 +179,36 @@ fn a_device_key_is_valid_for_its_modules_until_it_is_replaced() {
 
 #[test]
 fn a_device_key_is_not_valid_for_modules_with_certificates() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.put_module(PutMode::Update(IfMatch::Any), thumbprints(Some(SHA1), None)).await;
-        assert!(
-            hub.leader.logins().authenticate(module(), &key_token(module(), KEY)).await.is_err()
-        );
+        assert!(hub.log_in(module(), &key_token(module(), KEY)).await.is_err());
     });
 }
 
 #[test]
 fn errors_do_not_reveal_whether_an_identity_exists() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let unknown = IdentityId::device(DeviceId::new("unknown").unwrap());
+    run_with_hub(async |hub| {
+        let unknown = device_named("unknown");
         for identity in [device(), &unknown] {
-            let refused =
-                hub.leader.logins().authenticate(identity, &key_token(identity, OTHER_KEY)).await;
+            let refused = hub.log_in(identity, &key_token(identity, OTHER_KEY)).await;
             let text = format!("the credentials are not valid for {identity}");
             assert_eq!(refused.unwrap_err(), HubError::Unauthorized(text));
         }
         let no_token = Credentials::token("nothing");
-        let [known, unknown] = [device(), &unknown]
-            .map(|identity| hub.leader.logins().authenticate(identity, &no_token));
+        let [known, unknown] = [device(), &unknown].map(|identity| hub.log_in(identity, &no_token));
         assert_eq!(known.await.unwrap_err(), unknown.await.unwrap_err());
     });
 }
 
 #[test]
 fn a_policy_token_in_other_letter_case_is_accepted_only_if_the_device_is_unambiguous() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let auth = async |scope: &str, id: &str| {
             let scope = format!("{HOST}/devices/{scope}");
             let token =
                 token(&scope, "device", POLICY_KEY, KeyForm::Decoded, expiry_from_now()).unwrap();
-            let identity = IdentityId::device(DeviceId::new(id).unwrap());
-            hub.leader.logins().authenticate(&identity, &Credentials::token(token)).await.is_ok()
+            let identity = device_named(id);
+            hub.log_in(&identity, &Credentials::token(token)).await.is_ok()
         };
         hub.create("Device-A").await;
         assert!(auth("device-a", "Device-A").await);

@@ -1,7 +1,5 @@
 //! Permissions of IoT Edge gateways, and when they end (edge.md 4).
 
-use std::sync::Arc;
-
 use ironhub_domain::HubError;
 use ironhub_domain::device::{Authentication, DeviceIdentity, DeviceStatus};
 use ironhub_domain::edge::{EDGE_AGENT, EDGE_HUB, ScopePosition};
@@ -13,7 +11,6 @@ use ironhub_domain::registry::{
 
 use super::credentials::policy_token;
 use crate::hub::test_hub::*;
-use crate::router::request::ConnectRequest;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
 
@@ -85,16 +82,7 @@ impl Tree {
     }
 
     async fn connect(&self, name: &str, credentials: Credentials) -> Result<Client, HubError> {
-        let sink = Arc::new(Sink::default());
-        let request = ConnectRequest {
-            identity: identity(name),
-            credentials,
-            start: SessionStart::None,
-            model_id: None,
-            protocol: "test",
-            sink: sink.clone(),
-        };
-        Ok(Client { session: self.0.frontend_router().connect(request).await?, sink })
+        self.0.connect_with(&identity(name), credentials, SessionStart::None).await
     }
 }
 
@@ -165,10 +153,7 @@ fn edge_hub_connects_only_identities_below_it_and_only_with_its_own_key() {
                 tree.0.leader.gateways().authenticate_client(&identity(name), &credentials).await;
             assert_eq!((client.is_ok(), login.is_ok()), (expected, expected), "{what}");
             // A gateway may only connect other identities. HTTPS requests need the identity's own credentials.
-            assert!(
-                tree.0.leader.logins().authenticate(&identity(name), &credentials).await.is_err(),
-                "{what}"
-            );
+            assert!(tree.0.log_in(&identity(name), &credentials).await.is_err(), "{what}");
             let Ok(client) = client else { continue };
             let module = name.contains('/');
             let scope = if module { AuthScope::Module } else { AuthScope::Device };

@@ -5,21 +5,20 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::run_with_hub;
 use ironhub_api::session::CloseReason;
 
 #[test]
 fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         hub.update_device(|device| device.status = DeviceStatus::Disabled).await;
         for (client, identity) in [(&of_device, device()), (&of_module, module())] {
             assert_eq!(client.sink.close_reason(), Some(CloseReason::Disabled));
-            let refused = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
-            assert_eq!(refused.await.unwrap(), Err(HubError::SessionFenced));
+            assert_eq!(client.send_empty().await, Err(HubError::SessionFenced));
             let disabled = HubError::DeviceDisabled("d".into());
-            let auth = hub.leader.logins().authenticate(identity, &key_token(identity, KEY)).await;
+            let auth = hub.log_in(identity, &key_token(identity, KEY)).await;
             assert_eq!(auth.unwrap_err(), disabled);
             let auth = client.session.info().auth;
             let sent =
@@ -36,8 +35,7 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
 
 #[test]
 fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let id = &device().device;
         let directory = hub.state.directory(id);
         directory.handle(id).unwrap().view().await.unwrap();
@@ -57,8 +55,7 @@ fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
 
 #[test]
 fn deleting_a_device_deletes_its_modules_queues_and_twins() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         of_device.want_c2d(5);
@@ -75,15 +72,14 @@ fn deleting_a_device_deletes_its_modules_queues_and_twins() {
         assert_eq!(hub.leader.registry().modules(&device().device).await.unwrap_err(), gone);
         hub.create("d").await;
         assert!(hub.leader.registry().modules(&device().device).await.unwrap().is_empty());
-        let view = hub.leader.devices().twin(device()).await.unwrap();
+        let view = hub.twin_view(device()).await;
         assert_eq!((view.twin.desired.version, view.c2d_count), (1, 0));
     });
 }
 
 #[test]
 fn deleting_a_module_closes_only_its_own_session() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let id = module().module.clone().unwrap();
@@ -106,8 +102,7 @@ fn deleting_a_module_closes_only_its_own_session() {
 
 #[test]
 fn a_new_key_closes_only_the_session_of_its_identity() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let any = || PutMode::Update(IfMatch::Any);
@@ -121,10 +116,7 @@ fn a_new_key_closes_only_the_session_of_its_identity() {
         let refused = of_device.session.renew(key_token(device(), OTHER_KEY)).unwrap();
         assert!(matches!(refused.await.unwrap(), Err(HubError::Unauthorized(_))));
         assert_eq!(of_device.sink.close_reason(), None, "its old token is still valid");
-        hub.update_device(|device| {
-            device.authentication = AuthenticationRequest::Sas(keys(OTHER_KEY));
-        })
-        .await;
+        hub.set_authentication(AuthenticationRequest::Sas(keys(OTHER_KEY))).await;
         assert_eq!(of_device.sink.close_reason(), Some(CloseReason::Rekeyed));
     });
 }

@@ -2,12 +2,15 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{DeviceId, IdentityId};
-use ironhub_domain::job::{DeviceJobStatus, Job, JobId, JobRequest, JobStatistics, JobStatus};
+use ironhub_domain::ids::IdentityId;
+use ironhub_domain::job::{
+    DeviceJob, DeviceJobStatus, Job, JobId, JobRequest, JobStatistics, JobStatus,
+};
 use ironhub_domain::method::MethodAnswer;
 
 use crate::hub::test_hub::*;
 use crate::leader::query::QueryRow;
+use crate::leader::test_steps::{device_named, run_with_hub};
 use crate::partition::records;
 use crate::tasks::jobs;
 
@@ -55,27 +58,22 @@ fn names(count: usize) -> Vec<String> {
     (0..count).map(|n| format!("d{n:03}")).collect()
 }
 
-fn device_of(name: &str) -> IdentityId {
-    IdentityId::device(DeviceId::new(name).unwrap())
-}
-
 fn version(hub: &TestHub, identity: &IdentityId) -> u64 {
     let context = hub.state.context(&identity.device);
     let twin = records::twin(context.store(), context.id(), identity).unwrap();
     twin.map_or(1, |twin| twin.desired.version)
 }
 
-fn status(hub: &TestHub, identity: &IdentityId) -> DeviceJobStatus {
-    hub.leader.jobs().device_job(&id(), identity).unwrap().unwrap().status
+fn row(hub: &TestHub, identity: &IdentityId) -> Option<DeviceJob> {
+    let context = hub.state.context(&identity.device);
+    records::device_job(context.store(), context.id(), &id(), identity).unwrap()
 }
 
 #[test]
 fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.create("e").await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let client = hub.connect_for(DESIRED).await;
         run_jobs(&hub);
         hub.leader.jobs().create_job(twin_job("deviceId = 'd'")).await.unwrap();
         let job = ended(&hub).await;
@@ -83,7 +81,7 @@ fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
         let expected = JobStatistics { devices: 1, succeeded: 1, ..Default::default() };
         assert_eq!(job.statistics, expected);
         assert_eq!(client.next_desired().await.version, 2);
-        assert_eq!(version(&hub, &device_of("e")), 1);
+        assert_eq!(version(&hub, &device_named("e")), 1);
         let again = hub.leader.jobs().create_job(twin_job("*")).await;
         assert_eq!(again, Err(HubError::JobAlreadyExists("j".into())));
     });
@@ -93,10 +91,7 @@ fn a_twin_job_updates_the_selected_twins_and_notifies_their_devices() {
 fn job_results_can_be_queried_page_by_page() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        for name in names(30) {
-            hub.create(&name).await;
-        }
+        let hub = TestHub::with_devices(&disks, names(30)).await;
         run_jobs(&hub);
         hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
@@ -151,8 +146,7 @@ fn a_job_can_target_modules_or_nothing() {
 
 #[test]
 fn a_job_with_an_invalid_condition_is_refused() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         for bad in ["tags.a =", "FROM devices.jobs", "FROM devices.jobs WHERE jobId = 'x'"] {
             let made = hub.leader.jobs().create_job(twin_job(bad)).await;
             assert!(matches!(made, Err(HubError::InvalidArgument(_))), "{bad}: {made:?}");
@@ -166,23 +160,19 @@ fn a_job_continues_after_a_restart_and_updates_each_twin_once() {
     run(|| async {
         let disks = Disks::new();
         let names = names(300);
-        let mut hub = TestHub::start(&disks, Default::default()).await;
-        for name in &names {
-            hub.create(name).await;
-        }
+        let mut hub = TestHub::with_devices(&disks, &names).await;
         hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         for done in [0, 20, 150] {
             run_jobs(&hub);
             until(&hub, |job| job.statistics.succeeded >= done && job.started.is_some()).await;
-            hub.stop();
-            hub = TestHub::start(&disks, Default::default()).await;
+            hub = hub.restart_from(&disks).await;
         }
         run_jobs(&hub);
         let job = ended(&hub).await;
         let expected = JobStatistics { devices: 300, succeeded: 300, ..Default::default() };
         assert_eq!((job.status, job.statistics), (JobStatus::Completed, expected));
         for name in &names {
-            assert_eq!(version(&hub, &device_of(name)), 2, "{name}");
+            assert_eq!(version(&hub, &device_named(name)), 2, "{name}");
         }
     });
 }
@@ -191,27 +181,21 @@ fn a_job_continues_after_a_restart_and_updates_each_twin_once() {
 fn a_pending_method_is_not_called_again_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
-        hub.create("e").await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+        let hub = TestHub::with_devices(&disks, ["d", "e"]).await;
+        let client = hub.connect_for(METHODS).await;
         run_jobs(&hub);
         hub.leader.jobs().create_job(method_job(60)).await.unwrap();
         client.method().await;
         until(&hub, |job| job.statistics.failed == 1).await;
         // The method runs on `d`; `e` was offline.
-        hub.stop();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+        let hub = hub.restart_from(&disks).await;
+        let client = hub.connect_for(METHODS).await;
         run_jobs(&hub);
         let job = ended(&hub).await;
         let expected = JobStatistics { devices: 2, failed: 2, ..Default::default() };
         assert_eq!((job.status, job.statistics), (JobStatus::Completed, expected));
         for (name, code) in [("d", "OutcomeUnknown"), ("e", "DeviceNotOnline")] {
-            let row = hub.leader.jobs().device_job(&id(), &device_of(name)).unwrap().unwrap();
-            assert_eq!(row.error.unwrap().code, code, "{name}");
+            assert_eq!(row(&hub, &device_named(name)).unwrap().error.unwrap().code, code, "{name}");
         }
         assert!(client.sink.is_empty());
     });
@@ -221,10 +205,8 @@ fn a_pending_method_is_not_called_again_after_a_restart() {
 fn a_shutdown_does_not_mark_pending_methods_as_failed() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
+        let client = hub.connect_for(METHODS).await;
         run_jobs(&hub);
         hub.leader.jobs().create_job(method_job(60)).await.unwrap();
         client.method().await;
@@ -235,22 +217,18 @@ fn a_shutdown_does_not_mark_pending_methods_as_failed() {
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
-        assert_eq!(status(&hub, device()), DeviceJobStatus::Running);
-        hub.stop();
-        let hub = TestHub::start(&disks, Default::default()).await;
+        assert_eq!(row(&hub, device()).unwrap().status, DeviceJobStatus::Running);
+        let hub = hub.restart_from(&disks).await;
         run_jobs(&hub);
         ended(&hub).await;
-        let row = hub.leader.jobs().device_job(&id(), device()).unwrap().unwrap();
-        assert_eq!(row.error.unwrap().code, "OutcomeUnknown");
+        assert_eq!(row(&hub, device()).unwrap().error.unwrap().code, "OutcomeUnknown");
     });
 }
 
 #[test]
 fn a_cancelled_job_waits_for_pending_methods() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
         run_jobs(&hub);
         hub.leader.jobs().create_job(method_job(60)).await.unwrap();
         let called = client.method().await;
@@ -261,15 +239,14 @@ fn a_cancelled_job_waits_for_pending_methods() {
         let answer = MethodAnswer { status: 7, payload: bytes::Bytes::from_static(b"{}") };
         client.session.answer_method(called.id, answer.clone());
         until(&hub, |job| job.statistics.succeeded == 1).await;
-        let row = hub.leader.jobs().device_job(&id(), device()).unwrap().unwrap();
+        let row = row(&hub, device()).unwrap();
         assert_eq!((row.status, row.outcome), (DeviceJobStatus::Completed, Some(answer)));
     });
 }
 
 #[test]
 fn a_job_that_is_cancelled_before_its_start_changes_no_twin() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         run_jobs(&hub);
         let mut late = twin_job("*");
         late.start = Some(ironhub_domain::time::UnixMs(4_000_000_000_000));
@@ -283,33 +260,29 @@ fn a_job_that_is_cancelled_before_its_start_changes_no_twin() {
 
 #[test]
 fn unfinished_targets_fail_when_the_job_times_out() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
         run_jobs(&hub);
         hub.leader.jobs().create_job(method_job(1)).await.unwrap();
         client.method().await;
         let job = ended(&hub).await;
         assert_eq!((job.status, job.statistics.failed), (JobStatus::Completed, 1));
         assert!(job.status_message.is_some());
-        while !status(&hub, device()).is_final() {
+        while !row(&hub, device()).unwrap().status.is_final() {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        let row = hub.leader.jobs().device_job(&id(), device()).unwrap().unwrap();
-        assert_eq!(row.error.unwrap().code, "JobTimeout");
+        assert_eq!(row(&hub, device()).unwrap().error.unwrap().code, "JobTimeout");
     });
 }
 
 #[test]
 fn a_deleted_job_leaves_no_results_and_its_id_can_be_used_again() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         run_jobs(&hub);
         hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
         hub.leader.jobs().delete_job(&id()).await.unwrap();
-        assert_eq!(hub.leader.jobs().device_job(&id(), device()), Ok(None));
+        assert_eq!(row(&hub, device()), None);
         assert_eq!(hub.leader.jobs().job(&id()).await, Err(HubError::JobNotFound("j".into())));
         hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;

@@ -1,16 +1,14 @@
 //! The hub works without a partition that has no leader.
 
-use std::sync::Arc;
-
 use ironhub_api::session::SessionStart;
 use ironhub_cluster::placement::partition_of;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
-use crate::hub::test_hub::{Disks, KEY, Sink, TestHub, key_token, run};
-use crate::router::request::ConnectRequest;
+use crate::hub::test_hub::{Disks, TestHub, run};
+use crate::leader::test_steps::device_named;
 
 const LOST: PartitionId = PartitionId::Device(1);
 
@@ -27,27 +25,16 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
     run(|| async {
         let disks = Disks::new();
         let names = ["d0", "d1", "d2", "d3", "d4", "d5"];
-        let hub = TestHub::start(&disks, HubSettings::default()).await;
-        for name in names {
-            hub.create(name).await;
-        }
-        hub.stop();
+        TestHub::with_devices(&disks, names).await.stop();
 
         let hub = TestHub::start_without(Some(LOST), &disks, HubSettings::default()).await;
         let mut refused = 0;
         for name in names {
             let is_lost = partition_of(name.as_bytes(), 2) == LOST;
             refused += u32::from(is_lost);
-            let identity = IdentityId::device(DeviceId::new(name).unwrap());
-            let request = ConnectRequest {
-                identity: identity.clone(),
-                credentials: key_token(&identity, KEY),
-                start: SessionStart::None,
-                model_id: None,
-                protocol: "test",
-                sink: Arc::new(Sink::default()),
-            };
-            assert_eq!(is_refused(hub.frontend_router().connect(request).await), is_lost, "{name}");
+            let identity = device_named(name);
+            let client = hub.try_connect(&identity, SessionStart::None).await;
+            assert_eq!(is_refused(client), is_lost, "{name}");
             let view = hub.leader.registry().identity(&identity.device).await;
             assert_eq!(is_refused(view), is_lost, "{name}");
             let query = format!("SELECT * FROM devices WHERE deviceId = '{name}'");

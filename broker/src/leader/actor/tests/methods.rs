@@ -7,6 +7,7 @@ use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::run_with_hub;
 use ironhub_api::session::{CloseReason, Features};
 
 /// Runs a call until its timeout: the clock jumps ahead as soon as all tasks are idle.
@@ -32,10 +33,8 @@ fn answer(status: i32) -> MethodAnswer {
 
 #[test]
 fn each_response_reaches_its_caller() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
         let calls = (0..50).map(|n| {
             let name = format!("m{n}");
             let hub = &hub;
@@ -63,14 +62,12 @@ fn each_response_reaches_its_caller() {
 
 #[test]
 fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let invoke = |connect| hub.leader.invoke_method(device(), call("m", connect, 5));
         let offline = |waited_seconds| Err(HubError::NotOnline { waited_seconds });
         assert_eq!(invoke(0).await, offline(0));
         // The device must also have subscribed to methods.
-        let client = hub.connect(device()).await;
-        client.want(Features { c2d: true, desired: true, methods: false });
+        let client = hub.connect_for(Features { c2d: true, desired: true, methods: false }).await;
         assert_eq!(invoke(0).await, offline(0));
         assert_eq!(with_fast_clock(invoke(30)).await, offline(30));
         let unknown = module_of("nobody");
@@ -84,12 +81,10 @@ fn a_call_to_an_offline_device_fails_immediately_or_after_the_connect_timeout() 
 
 #[test]
 fn a_call_waits_until_its_device_is_online() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let invoked = hub.leader.invoke_method(device(), call("m", 300, 30));
         let device = async {
-            let client = hub.connect(device()).await;
-            client.want(METHODS);
+            let client = hub.connect_for(METHODS).await;
             let request = client.method().await;
             client.session.answer_method(request.id, answer(7));
             client
@@ -101,11 +96,9 @@ fn a_call_waits_until_its_device_is_online() {
 
 #[test]
 fn pending_calls_fail_when_the_device_disconnects() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         for take_over in [false, true] {
-            let client = hub.connect(device()).await;
-            client.want(METHODS);
+            let client = hub.connect_for(METHODS).await;
             let invoked = hub.leader.invoke_method(device(), call("m", 0, 300));
             let leave = async {
                 client.method().await;
@@ -128,10 +121,8 @@ fn pending_calls_fail_when_the_device_disconnects() {
 
 #[test]
 fn a_late_response_is_ignored() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
         let slow = hub.leader.invoke_method(device(), call("slow", 0, 5));
         let timed_out = Err(HubError::MethodTimeout { waited_seconds: 5 });
         assert_eq!(with_fast_clock(slow).await, timed_out);
@@ -150,10 +141,8 @@ fn a_late_response_is_ignored() {
 
 #[test]
 fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
         {
             let open = (0..METHODS_IN_FLIGHT_MAX)
                 .map(|_| hub.leader.invoke_method(device(), call("m", 0, 300)));
@@ -182,8 +171,7 @@ fn pending_calls_are_bounded_and_abandoned_ones_do_not_count() {
 
 #[test]
 fn waiting_calls_fail_when_the_device_is_deleted() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let waiting = hub.leader.invoke_method(device(), call("m", 300, 5));
         let of_module = hub.leader.invoke_method(module(), call("m", 300, 5));
         let delete = async {
@@ -199,8 +187,7 @@ fn waiting_calls_fail_when_the_device_is_deleted() {
 
 #[test]
 fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let waiting = (0..3).map(|n| {
             let hub = &hub;
             let name = format!("m{n}");
@@ -212,8 +199,7 @@ fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait()
             full.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
             full.want(METHODS);
             assert_eq!(full.sink.wait_for_close().await, CloseReason::Slow);
-            let client = hub.connect(device()).await;
-            client.want(METHODS);
+            let client = hub.connect_for(METHODS).await;
             for name in ["m1", "m2"] {
                 let request = client.method().await;
                 assert_eq!(request.name, name);
@@ -228,10 +214,8 @@ fn if_a_session_is_full_one_waiting_call_fails_and_the_others_continue_to_wait()
 
 #[test]
 fn a_session_that_cannot_accept_a_call_is_closed() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(METHODS);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
         let result = hub.leader.invoke_method(device(), call("m", 0, 30)).await;
         assert_eq!(result, Err(HubError::DeviceDisconnected));

@@ -3,8 +3,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::registry::PolicyKey;
 
-use crate::hub::test_hub::*;
 use crate::leader::Leader;
+use crate::leader::test_steps::run_with_hub;
 
 fn policy(permissions: Permissions) -> Policy {
     Policy { name: "mine".into(), keys: SymmetricKeys::default(), permissions }
@@ -12,8 +12,7 @@ fn policy(permissions: Permissions) -> Policy {
 
 #[test]
 fn concurrent_changes_of_a_policy_are_not_lost() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let (made, is_new) =
             hub.leader.system_records().set_policy(policy(Permissions::ALL)).await.unwrap();
         assert!(is_new);
@@ -57,8 +56,7 @@ fn concurrent_changes_of_a_policy_are_not_lost() {
 
 #[test]
 fn a_policy_that_is_deleted_during_a_key_change_stays_deleted() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.leader.system_records().set_policy(policy(Permissions::ALL)).await.unwrap();
         let (regenerated, deleted) = tokio::join!(
             hub.leader.system_records().regenerate_policy_key("mine", PolicyKey::Primary),

@@ -2,16 +2,16 @@ use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::device::Presence;
-use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::IfMatch;
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::run_with_hub;
 use crate::partition::records;
 
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state
 /// immediately.
 async fn presence(hub: &TestHub, connected: bool, above: u64) -> Presence {
-    let live = hub.leader.registry().identity(&device().device).await.unwrap().connected;
+    let live = hub.device_view().await.connected;
     assert_eq!(live, connected);
     let context = hub.state.context(&device().device);
     loop {
@@ -25,8 +25,7 @@ async fn presence(hub: &TestHub, connected: bool, above: u64) -> Presence {
 
 #[test]
 fn each_connect_and_disconnect_is_stored_in_order() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         assert_eq!(presence(&hub, false, 0).await.sequence, 0);
         let client = hub.connect(device()).await;
         let up = presence(&hub, true, 1).await;
@@ -44,7 +43,7 @@ fn each_connect_and_disconnect_is_stored_in_order() {
         assert_eq!(counts(&hub).connected, 0);
         hub.leader.registry().delete_identity(&device().device, Some(IfMatch::Any)).await.unwrap();
         hub.create("d").await;
-        let view = hub.leader.registry().identity(&device().device).await.unwrap();
+        let view = hub.device_view().await;
         assert_eq!((view.last_activity.0, view.connection_updated.0), (0, 0));
         let _again = hub.connect(device()).await;
         // The sequence number continues after the device was created again.
@@ -56,11 +55,9 @@ fn each_connect_and_disconnect_is_stored_in_order() {
 fn after_a_crash_all_devices_are_disconnected() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         let client = hub.connect(device()).await;
-        let stored = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
-        assert_eq!(stored.await.unwrap(), Ok(()));
+        assert_eq!(client.send_empty().await, Ok(()));
         let before = presence(&hub, true, 1).await;
         // The session ends after the node has stopped.
         let router = hub.leader.clone();

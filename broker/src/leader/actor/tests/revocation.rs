@@ -1,57 +1,33 @@
 //! Sessions and credentials end when the key, policy or certificate authority that they depend on is removed.
 
-use std::sync::Arc;
-
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::AuthenticationRequest;
 
 use super::credentials::*;
 use crate::hub::test_hub::*;
-use crate::router::request::ConnectRequest;
+use crate::leader::test_steps::run_with_hub;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
 
 async fn connect(hub: &TestHub, credentials: Credentials) -> Client {
-    let sink = Arc::new(Sink::default());
-    let request = ConnectRequest {
-        identity: device().clone(),
-        credentials,
-        start: SessionStart::None,
-        model_id: None,
-        protocol: "test",
-        sink: sink.clone(),
-    };
-    Client { session: hub.frontend_router().connect(request).await.unwrap(), sink }
+    hub.connect_with(device(), credentials, SessionStart::None).await.unwrap()
 }
 
 #[test]
 fn a_new_thumbprint_or_authentication_type_ends_the_session() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         put_authority(&hub, true).await;
-        let register = |authentication: AuthenticationRequest| {
-            hub.update_device(move |device| device.authentication = authentication)
-        };
         let sas = || AuthenticationRequest::Sas(keys(KEY));
         let ca = || AuthenticationRequest::CertificateAuthority;
+        let sha1 = || thumbprints(Some(SHA1), None);
         let by_certificate = || certificate("d");
         let by_policy = || policy_token("device");
         let by_key = || key_token(device(), KEY);
         for (before, shown, after, stays) in [
-            (
-                thumbprints(Some(SHA1), None),
-                by_certificate(),
-                thumbprints(None, Some(SHA256)),
-                true,
-            ),
-            (
-                thumbprints(Some(SHA1), None),
-                by_certificate(),
-                thumbprints(Some(OTHER), None),
-                false,
-            ),
-            (thumbprints(Some(SHA1), None), by_certificate(), ca(), false),
+            (sha1(), by_certificate(), thumbprints(None, Some(SHA256)), true),
+            (sha1(), by_certificate(), thumbprints(Some(OTHER), None), false),
+            (sha1(), by_certificate(), ca(), false),
             (ca(), by_certificate(), ca(), true),
             (ca(), by_certificate(), sas(), false),
             (sas(), by_policy(), AuthenticationRequest::Sas(keys(OTHER_KEY)), true),
@@ -59,9 +35,9 @@ fn a_new_thumbprint_or_authentication_type_ends_the_session() {
             (sas(), by_key(), AuthenticationRequest::None, false),
         ] {
             let what = format!("{before:?} to {after:?}");
-            register(before).await;
+            hub.set_authentication(before).await;
             let client = connect(&hub, shown).await;
-            register(after).await;
+            hub.set_authentication(after).await;
             let expected = (!stays).then_some(CloseReason::Rekeyed);
             assert_eq!(client.sink.close_reason(), expected, "{what}");
         }
@@ -104,7 +80,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
                 assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed, "{change}");
             }
             assert_eq!(bystander.sink.close_reason(), None, "{change}");
-            let again = hub.leader.logins().authenticate(device(), &policy_token("mine")).await;
+            let again = hub.log_in(device(), &policy_token("mine")).await;
             assert_eq!(again.is_ok(), stays, "{change}");
         }
     });
@@ -112,22 +88,16 @@ fn a_session_ends_when_its_policy_key_is_removed() {
 
 #[test]
 fn a_credential_is_valid_until_it_or_the_device_is_removed() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys: keys(POLICY_KEY), permissions };
         hub.leader.system_records().set_policy(policy).await.unwrap();
-        let mark = async |shown| {
-            hub.leader.logins().authenticate(device(), &shown).await.unwrap().credential
-        };
+        let mark = async |shown| hub.log_in(device(), &shown).await.unwrap().credential;
         let is_valid = |credential| hub.leader.logins().is_valid(device(), credential).unwrap();
         let by_key = mark(key_token(device(), KEY)).await;
         let by_policy = mark(policy_token("mine")).await;
         assert!(is_valid(by_key) && is_valid(by_policy) && !is_valid(Default::default()));
-        hub.update_device(|device| {
-            device.authentication = AuthenticationRequest::Sas(keys(OTHER_KEY));
-        })
-        .await;
+        hub.set_authentication(AuthenticationRequest::Sas(keys(OTHER_KEY))).await;
         assert!(!is_valid(by_key) && is_valid(by_policy));
         hub.leader.system_records().delete_policy("mine").await.unwrap();
         assert!(!is_valid(by_policy));
@@ -144,10 +114,7 @@ fn a_session_ends_when_its_certificate_authority_is_removed() {
         for change in ["deleted", "replaced", "unverified"] {
             let hub = TestHub::new().await;
             put_authority(&hub, true).await;
-            hub.update_device(|device| {
-                device.authentication = AuthenticationRequest::CertificateAuthority;
-            })
-            .await;
+            hub.set_authentication(AuthenticationRequest::CertificateAuthority).await;
             let client = connect(&hub, certificate("d")).await;
             match change {
                 "deleted" => {
@@ -164,8 +131,7 @@ fn a_session_ends_when_its_certificate_authority_is_removed() {
 /// The change may come from another node. This node then only applies it.
 #[test]
 fn a_change_by_another_node_takes_effect_when_it_is_applied() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let keys = keys(POLICY_KEY);
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys, permissions };

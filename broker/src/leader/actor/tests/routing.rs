@@ -9,9 +9,10 @@ use ironhub_domain::routing::Routing;
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::run_with_hub;
 use crate::partition::EventReader;
 
-fn routing(routes: &[(&str, &str, &str)], fallback: bool) -> Routing {
+async fn put_routes(hub: &TestHub, routes: &[(&str, &str, &str)], fallback: bool) {
     let routes: Vec<Value> = routes
         .iter()
         .enumerate()
@@ -26,13 +27,13 @@ fn routing(routes: &[(&str, &str, &str)], fallback: bool) -> Routing {
         })
         .collect();
     let endpoint = |name: &str| json!({ "name": name });
-    Routing::from_json(&json!({
+    let routing = Routing::from_json(&json!({
         "endpoints": { "eventHubs": [endpoint("hot"), endpoint("rest")] },
         "routes": routes,
         "enrichments": [{ "key": "where", "value": "$twin.tags.floor", "endpointNames": ["hot"] }],
         "fallbackRoute": { "isEnabled": fallback },
-    }))
-    .unwrap()
+    }));
+    hub.leader.system_records().put_routing(routing.unwrap(), None).await.unwrap();
 }
 
 /// The events of the device's partition in one event log.
@@ -63,13 +64,12 @@ fn bodies(events: &[Event]) -> Vec<String> {
 
 #[test]
 fn messages_follow_their_routes_and_all_others_the_fallback_route() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let client = hub.connect(device()).await;
         send(&client, r#"{"t":1}"#).await;
         let two =
             [("DeviceMessages", "$body.t > 30", "hot"), ("DeviceMessages", "$body.t > 40", "rest")];
-        hub.leader.system_records().put_routing(routing(&two, true), None).await.unwrap();
+        put_routes(&hub, &two, true).await;
         hub.set_tags(device(), r#"{"floor":7}"#).await;
         for t in [20, 35, 45] {
             send(&client, &format!(r#"{{"t":{t}}}"#)).await;
@@ -80,7 +80,7 @@ fn messages_follow_their_routes_and_all_others_the_fallback_route() {
         assert_eq!(property(&events(&hub, 1)[0], "where"), Some("7"));
         assert_eq!(property(&events(&hub, 2)[0], "where"), None);
         // Without the fallback route, messages that match no route are discarded, but acknowledged.
-        hub.leader.system_records().put_routing(routing(&two, false), None).await.unwrap();
+        put_routes(&hub, &two, false).await;
         send(&client, r#"{"t":2}"#).await;
         assert_eq!(events(&hub, 0).len(), 2);
         // The events of an endpoint are deleted together with the endpoint.
@@ -101,7 +101,7 @@ fn device_events_are_stored_once_and_in_order() {
             ("TwinChangeEvents", "true", "hot"),
             ("DeviceLifecycleEvents", "true", "hot"),
         ];
-        hub.leader.system_records().put_routing(routing(&all, true), None).await.unwrap();
+        put_routes(&hub, &all, true).await;
         hub.create("d").await;
         let refused = hub.leader.devices().update_twin(
             device(),
@@ -147,20 +147,18 @@ fn device_events_are_stored_once_and_in_order() {
         hub.stop();
 
         // The routes are loaded after a restart.
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         assert_eq!(events(&hub, 1).len(), 9);
     });
 }
 
 #[test]
 fn an_identity_that_is_imported_with_its_twin_creates_events() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.leader.registry().delete_identity(&device().device, None).await.unwrap();
         let routes =
             [("TwinChangeEvents", "true", "hot"), ("DeviceLifecycleEvents", "true", "hot")];
-        hub.leader.system_records().put_routing(routing(&routes, true), None).await.unwrap();
+        put_routes(&hub, &routes, true).await;
         for (mode, floor) in [("create", 1), ("update", 2), ("update", 2), ("createOrUpdate", 3)] {
             for module in [None, Some("m")] {
                 let mut item = json!({ "id": "d", "importMode": mode, "tags": { "floor": floor } });
@@ -191,10 +189,9 @@ fn an_identity_that_is_imported_with_its_twin_creates_events() {
 
 #[test]
 fn each_change_of_a_job_status_creates_an_event() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let route = [("DeviceJobLifecycleEvents", "true", "hot")];
-        hub.leader.system_records().put_routing(routing(&route, true), None).await.unwrap();
+        put_routes(&hub, &route, true).await;
         let body =
             br#"{"jobId":"d","type":"scheduleUpdateTwin","updateTwin":{"etag":"*","tags":{"a":1}},
             "queryCondition":"*","startTime":"2999-01-01T00:00:00Z"}"#;
@@ -244,10 +241,8 @@ fn a_missing_job_event_is_stored_first_after_a_restart() {
                 .await
                 .unwrap();
         }
-        hub.stop();
-
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.leader.system_records().put_routing(routing(&route, true), None).await.unwrap();
+        let hub = hub.restart_from(&disks).await;
+        put_routes(&hub, &route, true).await;
         // The missing event is stored before that of the next change.
         hub.leader.jobs().cancel_job(&JobId::new("d").unwrap()).await.unwrap();
         let stored_events = |hub: &TestHub| {

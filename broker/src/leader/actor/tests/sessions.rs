@@ -4,32 +4,29 @@ use ironhub_domain::HubError;
 use ironhub_domain::c2d::Settlement;
 use ironhub_domain::device::{FilterKind, StoredSession, Subscription};
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType, D2cMessage};
-use ironhub_domain::ids::{DeviceId, IdentityId};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::{device_named, run_with_hub};
 use ironhub_api::session::{CloseReason, SessionStart};
 
 #[test]
 fn a_newer_session_fences_the_older_one() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let older = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         let newer = hub.connect(device()).await;
         assert_eq!(older.sink.close_reason(), Some(CloseReason::TakenOver));
-        let refused = older.session.send_d2c(vec![D2cMessage::default()]).unwrap();
-        assert_eq!(refused.await.unwrap(), Err(HubError::SessionFenced));
+        assert_eq!(older.send_empty().await, Err(HubError::SessionFenced));
         assert_eq!(older.session.twin().unwrap().await.unwrap(), Err(HubError::SessionFenced));
         // The end of the older session affects neither the newer one nor the module.
         drop(older);
         for client in [&newer, &of_module] {
-            let stored = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
-            assert_eq!(stored.await.unwrap(), Ok(()));
+            assert_eq!(client.send_empty().await, Ok(()));
             assert_eq!(client.sink.close_reason(), None);
         }
-        assert!(hub.leader.registry().identity(&device().device).await.unwrap().connected);
+        assert!(hub.device_view().await.connected);
         drop(newer);
-        assert!(!hub.leader.registry().identity(&device().device).await.unwrap().connected);
+        assert!(!hub.device_view().await.connected);
         let modules = hub.leader.registry().modules(&device().device).await.unwrap();
         assert!(modules[0].connected, "the module has its own presence");
     });
@@ -37,8 +34,7 @@ fn a_newer_session_fences_the_older_one() {
 
 #[test]
 fn an_older_session_finishes_before_the_newer_one_starts() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         hub.send_c2d(device(), "1").await;
         let older = hub.connect(device()).await;
         older.sink.finishes.store(true, Ordering::Relaxed);
@@ -58,15 +54,13 @@ fn an_older_session_finishes_before_the_newer_one_starts() {
         assert_eq!(bodies(&newer.c2d(1).await), ["2"]);
         newer.sink.finishes.store(true, Ordering::Relaxed);
         hub.frontend_router().close_sessions(None).await;
-        let stored = newer.session.send_d2c(vec![D2cMessage::default()]).unwrap();
-        assert_eq!(stored.await.unwrap(), Ok(()), "a session can also finish at shutdown");
+        assert_eq!(newer.send_empty().await, Ok(()), "a session can also finish at shutdown");
     });
 }
 
 #[test]
 fn a_session_that_does_not_finish_is_fenced() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let older = hub.connect(device()).await;
         older.sink.finishes.store(true, Ordering::Relaxed);
         let (first, second) = tokio::join!(hub.connect(device()), hub.connect(device()));
@@ -85,8 +79,7 @@ fn a_session_that_does_not_finish_is_fenced() {
 fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         let stored = StoredSession {
             subscriptions: vec![Subscription {
                 kind: FilterKind::C2d,
@@ -101,9 +94,7 @@ fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
         let next = hub.connect_as(device(), SessionStart::Resume).await;
         assert_eq!(answer.await.unwrap(), Ok(()));
         assert_eq!(next.session.info().resumed.as_ref(), Some(&stored));
-        hub.stop();
-
-        let hub = TestHub::start(&disks, Default::default()).await;
+        let hub = hub.restart_from(&disks).await;
         for (start, resumed) in [
             (SessionStart::None, None),
             (SessionStart::Resume, Some(stored)),
@@ -120,11 +111,8 @@ fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
 fn a_stored_session_marks_messages_that_were_sent_before_also_after_a_restart() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
-        for body in ["1", "2"] {
-            hub.send_c2d(device(), body).await;
-        }
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
+        hub.enqueue(&["1", "2"]).await;
         let sent = async |hub: &TestHub, start, credit| {
             let client = hub.connect_as(device(), start).await;
             if start == SessionStart::Resume {
@@ -137,9 +125,7 @@ fn a_stored_session_marks_messages_that_were_sent_before_also_after_a_restart() 
         };
         let (_client, marks) = sent(&hub, SessionStart::Resume, 1).await;
         assert_eq!(marks, [(1, false)]);
-        hub.stop();
-
-        let hub = TestHub::start(&disks, Default::default()).await;
+        let hub = hub.restart_from(&disks).await;
         for (start, expected) in [
             (SessionStart::Resume, [(1, true), (2, false)]),
             (SessionStart::Resume, [(1, true), (2, true)]),
@@ -153,11 +139,8 @@ fn a_stored_session_marks_messages_that_were_sent_before_also_after_a_restart() 
 
 #[test]
 fn controls_are_not_lost_when_the_mailbox_is_full() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        for body in ["1", "2", "3"] {
-            hub.send_c2d(device(), body).await;
-        }
+    run_with_hub(async |hub| {
+        hub.enqueue(&["1", "2", "3"]).await;
         let client = hub.connect(device()).await;
         // Nothing else runs on this thread, so the mailbox fills up.
         let mut requests = 0;
@@ -176,7 +159,7 @@ fn controls_are_not_lost_when_the_mailbox_is_full() {
         client.session.set_features(DESIRED);
         drop(client.session);
         hub.set_desired(device(), r#"{"a":1}"#).await;
-        while hub.leader.registry().identity(&device().device).await.unwrap().connected {
+        while hub.device_view().await.connected {
             tokio::task::yield_now().await;
         }
     });
@@ -184,8 +167,7 @@ fn controls_are_not_lost_when_the_mailbox_is_full() {
 
 #[test]
 fn an_abandoned_connect_leaves_no_session() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         {
             let connecting = hub.connect(device());
             let mut connecting = std::pin::pin!(connecting);
@@ -195,7 +177,7 @@ fn an_abandoned_connect_leaves_no_session() {
             assert!(connecting.as_mut().poll(&mut cx).is_pending());
             tokio::task::yield_now().await;
         }
-        while hub.leader.registry().identity(&device().device).await.unwrap().connected {
+        while hub.device_view().await.connected {
             tokio::task::yield_now().await;
         }
     });
@@ -203,8 +185,7 @@ fn an_abandoned_connect_leaves_no_session() {
 
 #[test]
 fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
         let send = || hub.leader.devices().send_d2c(device(), auth, vec![D2cMessage::default()]);
         let context = hub.state.context(&device().device);
@@ -219,8 +200,7 @@ fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
 fn a_single_node_frees_telemetry_before_it_is_stored() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         let client = hub.connect(device()).await;
         let body = bytes::Bytes::from(vec![1; 100]);
         disks.set_stalled(true);
@@ -237,13 +217,9 @@ fn a_single_node_frees_telemetry_before_it_is_stored() {
 fn a_congested_node_lets_only_busy_devices_wait() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
-        hub.create("quiet").await;
+        let hub = TestHub::with_devices(&disks, ["d", "quiet"]).await;
         let busy = hub.connect(device()).await;
-        let quiet = hub
-            .connect(&IdentityId { device: DeviceId::new("quiet").unwrap(), module: None })
-            .await;
+        let quiet = hub.connect(&device_named("quiet")).await;
         let large = || vec![D2cMessage { body: vec![1; 200_000].into(), ..D2cMessage::default() }];
         disks.set_stalled(true);
         let congestion = hub.state.context(&device().device).budget().admit(16 << 20).unwrap();

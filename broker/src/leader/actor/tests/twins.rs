@@ -6,10 +6,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
-use ironhub_domain::ids::{DeviceId, IdentityId};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
+use crate::leader::test_steps::{device_named, run_with_hub};
 use ironhub_api::session::{CloseReason, DeviceTwin};
 
 fn json(bytes: &[u8]) -> Value {
@@ -22,8 +22,7 @@ async fn twin(client: &Client) -> DeviceTwin {
 
 #[test]
 fn a_subscribed_session_receives_changes_in_order_without_gaps() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let client = hub.connect(device()).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         client.session.saw_desired(twin(&client).await.desired_version);
@@ -49,12 +48,10 @@ fn a_subscribed_session_receives_changes_in_order_without_gaps() {
 fn missed_changes_are_sent_once_as_a_complete_section() {
     run(|| async {
         let disks = Disks::new();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        hub.create("d").await;
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         hub.set_desired(device(), r#"{"b":2}"#).await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let client = hub.connect_for(DESIRED).await;
         assert_eq!(
             json(&client.next_desired().await.body),
             json!({ "a": 1, "b": 2, "$version": 3 })
@@ -64,13 +61,11 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
         twin(&client).await;
         assert!(client.sink.is_empty());
         client.session.saw_desired(3);
-        while hub.leader.devices().twin(device()).await.unwrap().twin.desired_seen < 3 {
+        while hub.twin_view(device()).await.twin.desired_seen < 3 {
             tokio::task::yield_now().await;
         }
-        hub.stop();
-        let hub = TestHub::start(&disks, Default::default()).await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let hub = hub.restart_from(&disks).await;
+        let client = hub.connect_for(DESIRED).await;
         twin(&client).await;
         assert!(client.sink.is_empty());
         drop(client);
@@ -87,10 +82,8 @@ fn missed_changes_are_sent_once_as_a_complete_section() {
 
 #[test]
 fn unconfirmed_changes_are_sent_again_in_the_next_session() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(DESIRED).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         hub.set_desired(device(), r#"{"b":2}"#).await;
         client.session.saw_desired(client.next_desired().await.version);
@@ -98,8 +91,7 @@ fn unconfirmed_changes_are_sent_again_in_the_next_session() {
         twin(&client).await;
         // The connection ends before the second change arrives. It is unknown whether the twin response arrived.
         drop(client);
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let client = hub.connect_for(DESIRED).await;
         assert_eq!(
             json(&client.next_desired().await.body),
             json!({ "a": 1, "b": 2, "$version": 3 })
@@ -111,8 +103,7 @@ fn unconfirmed_changes_are_sent_again_in_the_next_session() {
         assert_eq!(newer.next_desired().await.version, 3);
         newer.session.saw_desired(99);
         drop(newer);
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let client = hub.connect_for(DESIRED).await;
         hub.set_desired(device(), r#"{"c":3}"#).await;
         assert_eq!(json(&client.next_desired().await.body), json!({ "c": 3, "$version": 4 }));
     });
@@ -124,8 +115,7 @@ fn the_operator_can_disable_notifications_about_missed_changes() {
         let hub =
             TestHub::with(HubSettings { notify_at_reconnect: false, ..Default::default() }).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+        let client = hub.connect_for(DESIRED).await;
         hub.set_desired(device(), r#"{"b":1}"#).await;
         let notice = client.next_desired().await;
         assert_eq!(json(&notice.body), json!({ "b": 1, "$version": 3 }));
@@ -134,8 +124,7 @@ fn the_operator_can_disable_notifications_about_missed_changes() {
 
 #[test]
 fn requests_of_a_session_keep_their_order() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let client = hub.connect(device()).await;
         let patch = |n: u64, version| {
             let patch = Bytes::from(json!({ "n": n }).to_string());
@@ -158,15 +147,14 @@ fn requests_of_a_session_keep_their_order() {
             let refused = answer.await.unwrap().unwrap_err();
             assert!(matches!(refused, HubError::InvalidArgument(_)), "{bad}: {refused}");
         }
-        let view = hub.leader.devices().twin(device()).await.unwrap();
+        let view = hub.twin_view(device()).await;
         assert_eq!((view.twin.reported.version, view.device.connected), (3, true));
     });
 }
 
 #[test]
 fn a_device_and_its_module_have_separate_twins() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let of_device = hub.connect(device()).await;
         let of_module = hub.connect(module()).await;
         of_device.want(DESIRED);
@@ -175,25 +163,22 @@ fn a_device_and_its_module_have_separate_twins() {
         assert_eq!(json(&of_module.next_desired().await.body)["of"], "module");
         assert!(of_device.sink.is_empty());
         drop(of_module);
-        let view = hub.leader.devices().twin(module()).await.unwrap();
+        let view = hub.twin_view(module()).await;
         assert!(!view.device.connected && view.module.is_some());
-        assert!(hub.leader.devices().twin(device()).await.unwrap().device.connected);
+        assert!(hub.twin_view(device()).await.device.connected);
     });
 }
 
 #[test]
 fn a_slow_session_is_closed_and_receives_all_changes_when_it_reconnects() {
-    run(|| async {
-        let hub = TestHub::new().await;
-        let client = hub.connect(device()).await;
-        client.want(DESIRED);
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(DESIRED).await;
         hub.set_desired(device(), r#"{"a":1}"#).await;
         client.next_desired().await;
         client.sink.full.store(true, std::sync::atomic::Ordering::Relaxed);
         hub.set_desired(device(), r#"{"b":1}"#).await;
         assert_eq!(client.sink.wait_for_close().await, CloseReason::Slow);
-        let next = hub.connect(device()).await;
-        next.want(DESIRED);
+        let next = hub.connect_for(DESIRED).await;
         assert_eq!(json(&next.next_desired().await.body), json!({ "a": 1, "b": 1, "$version": 3 }));
     });
 }
@@ -206,7 +191,7 @@ fn large_patches_take_turns_and_let_a_small_one_pass() {
         let mut clients = Vec::new();
         for name in (0..200).map(|number| format!("d{number}")) {
             hub.create(&name).await;
-            clients.push(hub.connect(&IdentityId::device(DeviceId::new(&name).unwrap())).await);
+            clients.push(hub.connect(&device_named(&name)).await);
         }
         let small = clients.pop().unwrap();
         let large: serde_json::Map<_, _> =

@@ -7,6 +7,10 @@ fn claim(text: &str) -> Claim {
     Claim { name: Some(name.into()).filter(|n: &String| !n.is_empty()), epoch: epoch.parse().ok() }
 }
 
+fn key() -> ReceiverKey {
+    ReceiverKey::new(0, "g", PartitionId::Device(0))
+}
+
 /// Admits a receiver in term 1, and holds its seat.
 fn enter(
     receivers: &Receivers,
@@ -66,8 +70,7 @@ fn refuses_a_lower_or_missing_epoch() {
 #[test]
 fn a_dropped_registration_can_be_replaced_by_a_lower_epoch() {
     let receivers = Receivers::default();
-    let registration =
-        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "a:9").expect("free");
+    let registration = enter(&receivers, key(), "a:9").expect("free");
     assert!(
         enter(&receivers, ReceiverKey::new(0, "G", PartitionId::Device(0)), "b:1").is_err(),
         "names are case-insensitive"
@@ -76,21 +79,16 @@ fn a_dropped_registration_can_be_replaced_by_a_lower_epoch() {
     assert!(enter(&receivers, ReceiverKey::new(0, "h", PartitionId::Device(0)), "b:1").is_ok());
     assert!(enter(&receivers, ReceiverKey::new(1, "g", PartitionId::Device(0)), "b:1").is_ok());
     drop(registration);
-    assert!(enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "b:1").is_ok());
+    assert!(enter(&receivers, key(), "b:1").is_ok());
 }
 
 #[test]
 fn dropping_a_replaced_receiver_keeps_the_new_one() {
     let receivers = Receivers::default();
-    let old =
-        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "a:1").expect("free");
-    let mut evicted =
-        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "b:2").expect("higher");
+    let old = enter(&receivers, key(), "a:1").expect("free");
+    let mut evicted = enter(&receivers, key(), "b:2").expect("higher");
     drop(old);
-    assert!(
-        enter(&receivers, ReceiverKey::new(0, "g", PartitionId::Device(0)), "c:1").is_err(),
-        "b still owns it"
-    );
+    assert!(enter(&receivers, key(), "c:1").is_err(), "b still owns it");
     assert!(evicted.try_recv().is_err());
 }
 
@@ -98,10 +96,9 @@ fn dropping_a_replaced_receiver_keeps_the_new_one() {
 fn the_order_of_admission_decides_at_a_new_leader() {
     for is_late in [false, true] {
         let receivers = Receivers::default();
-        let key = ReceiverKey::new(0, "g", PartitionId::Device(0));
-        let early = (!is_late).then(|| receivers.hold(key.clone(), claim("old:1"), (0, 9)));
-        let mut new = enter(&receivers, key.clone(), "new:1").expect("an equal epoch");
-        let mut old = early.unwrap_or_else(|| receivers.hold(key, claim("old:1"), (0, 9)));
+        let early = (!is_late).then(|| receivers.hold(key(), claim("old:1"), (0, 9)));
+        let mut new = enter(&receivers, key(), "new:1").expect("an equal epoch");
+        let mut old = early.unwrap_or_else(|| receivers.hold(key(), claim("old:1"), (0, 9)));
         assert!(matches!(old.try_recv(), Ok(ReceiverError::Replaced(_))));
         assert!(new.try_recv().is_err());
     }
@@ -110,9 +107,8 @@ fn the_order_of_admission_decides_at_a_new_leader() {
 #[test]
 fn five_receivers_remain_when_the_older_ones_register_late() {
     let receivers = Receivers::default();
-    let key = ReceiverKey::new(0, "g", PartitionId::Device(0));
-    let mut new = enter(&receivers, key.clone(), "new").expect("free");
-    let old = [1, 2, 3, 4, 5].map(|number| receivers.hold(key.clone(), claim("old"), (0, number)));
+    let mut new = enter(&receivers, key(), "new").expect("free");
+    let old = [1, 2, 3, 4, 5].map(|number| receivers.hold(key(), claim("old"), (0, number)));
     assert!(matches!(new.try_recv(), Ok(ReceiverError::TooMany(_))));
     assert!(old.into_iter().all(|mut old| old.try_recv().is_err()));
 }

@@ -82,8 +82,7 @@ fn counts_from_counters_and_indexes_equal_those_of_a_scan() {
         for end in ["a", "b"] {
             hub.create(end).await;
             let tags = format!(r#"{{"floor": "{}{end}"}}"#, "x".repeat(200));
-            let id = ironhub_domain::ids::DeviceId::new(end).unwrap();
-            hub.set_tags(&id.into(), &tags).await;
+            hub.set_tags(&device_named(end), &tags).await;
         }
         check(&hub, "tags.floor, COUNT() AS n", "true", "tags.floor", false).await;
         check(&hub, n, &format!("tags.floor = '{}a'", "x".repeat(200)), "", false).await;

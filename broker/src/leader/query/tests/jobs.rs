@@ -7,6 +7,8 @@ use ironhub_domain::time::UnixMs;
 
 use super::*;
 use crate::hub::test_hub::module_of;
+use crate::leader::query::access_path::Candidate;
+use crate::leader::query::job_rows::of_devices;
 
 async fn target(hub: &TestHub, job: &str, identities: Vec<IdentityId>) {
     for identity in identities {
@@ -21,21 +23,16 @@ async fn target(hub: &TestHub, job: &str, identities: Vec<IdentityId>) {
     }
 }
 
-fn of(id: &str) -> IdentityId {
-    IdentityId::device(ironhub_domain::ids::DeviceId::new(id).unwrap())
-}
-
 #[test]
 fn the_rows_of_a_device_are_found_in_all_jobs_with_any_page_size() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         for n in 0..8 {
             hub.create(&format!("n{n}")).await;
         }
         for job in ["a", "b", "b+", "c"] {
-            target(&hub, job, (0..8).map(|n| of(&format!("n{n}"))).collect()).await;
+            target(&hub, job, (0..8).map(|n| device_named(&format!("n{n}"))).collect()).await;
         }
-        target(&hub, "b", vec![of("d"), module_of("m"), module_of("m2")]).await;
+        target(&hub, "b", vec![device_named("d"), module_of("m"), module_of("m2")]).await;
         let rows = |jobs: &[&str], names: &[&str]| -> BTreeSet<String> {
             let row = |job: &&str| names.iter().map(|name| format!("{name} of {job}")).collect();
             jobs.iter().flat_map(|job| -> Vec<String> { row(job) }).collect()
@@ -65,31 +62,21 @@ fn the_rows_of_a_device_are_found_in_all_jobs_with_any_page_size() {
 
 #[test]
 fn the_search_for_a_device_can_continue_after_any_number_of_lookups() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         for job in ["a", "b", "c"] {
-            target(&hub, job, vec![of("d"), module_of("m")]).await;
+            target(&hub, job, vec![device_named("d"), module_of("m")]).await;
         }
         target(&hub, "b", vec![module_of("m2")]).await;
         let context = hub.state.context(&device().device);
         let store = context.store();
         let partition = context.id();
-        let devices = ["a", "d", "e"].map(|id| of(id).device);
+        let devices = ["a", "d", "e"].map(|id| device_named(id).device);
         for max in [1, 2, 3, 4, 100] {
             let mut found = Vec::new();
             let mut after = None;
             loop {
-                let chunk = crate::leader::query::job_rows::of_devices(
-                    store,
-                    partition,
-                    &devices,
-                    after.as_ref(),
-                    max,
-                );
-                let chunk = chunk.unwrap();
-                found.extend(
-                    chunk.candidates.iter().map(crate::leader::query::access_path::Candidate::key),
-                );
+                let chunk = of_devices(store, partition, &devices, after.as_ref(), max).unwrap();
+                found.extend(chunk.candidates.iter().map(Candidate::key));
                 after = chunk.read_to;
                 if after.is_none() {
                     break;

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use ironhub_domain::event::D2cMessage;
 use ironhub_domain::time::UnixMs;
 
 use super::*;
@@ -89,8 +88,7 @@ fn a_slow_condition_is_evaluated_in_short_steps() {
         let many = serde_json::Value::from((0..900).collect::<Vec<u32>>());
         let items: Vec<_> =
             (0..20).map(|n| json!({"id": format!("long{n}"), "tags": {"many": many}})).collect();
-        let items = bulk::parse(Value::from(items).to_string().as_bytes()).unwrap();
-        assert_eq!(hub.leader.registry().bulk(items).await.len(), 0);
+        import(&hub, &items).await;
         let missing = vec!["ARRAY_CONTAINS(tags.many, 'x')"; 200].join(" OR ");
         let text = format!("SELECT deviceId FROM devices WHERE {missing} OR tags.n = 1199");
         assert_eq!(names(&hub, &text, 10).await, [r#"{"deviceId":"n1199"}"#]);
@@ -130,20 +128,17 @@ impl Stalled {
 
 #[test]
 fn queries_see_the_latest_activity_before_the_record_is_updated() {
-    run(|| async {
-        let hub = TestHub::new().await;
+    run_with_hub(async |hub| {
         let client = hub.connect(device()).await;
         let text = "SELECT lastActivityTime AS at FROM devices WHERE deviceId = 'd'";
-        let view = || async { hub.leader.registry().identity(&device().device).await.unwrap() };
-        let connected = view().await.last_activity;
+        let connected = hub.device_view().await.last_activity;
         let mut last = connected;
         for _ in 0..3 {
             while crate::clock::now() <= last {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
-            let stored = client.session.send_d2c(vec![D2cMessage::default()]).unwrap();
-            assert_eq!(stored.await.unwrap(), Ok(()));
-            let now = view().await.last_activity;
+            assert_eq!(client.send_empty().await, Ok(()));
+            let now = hub.device_view().await.last_activity;
             assert!(now > last);
             last = now;
             let shown = format!(r#"{{"at":"{}"}}"#, last.registry_time());
