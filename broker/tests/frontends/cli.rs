@@ -6,10 +6,7 @@ use crate::support::HubProcess;
 
 /// Runs a command, checks its exit code, and returns standard output and standard error.
 fn run(hub: &HubProcess, command: &str, code: i32) -> (String, String) {
-    let arguments: Vec<&str> = command.split_whitespace().collect();
-    let (ended, out, err) = hub.cli(&arguments);
-    assert_eq!(ended, Some(code), "{command}\n{out}\n{err}");
-    (out, err)
+    hub.run(&Vec::from_iter(command.split_whitespace()), code)
 }
 
 #[test]
@@ -107,9 +104,7 @@ fn explains_certificate_and_connection_errors() {
             "--connection-string",
             &string,
         ];
-        let (code, _, err) = hub.cli(&arguments);
-        assert_eq!(code, Some(1), "{err}");
-        err
+        hub.run(&arguments, 1).1
     };
     let wrong_key = list(string("localhost", port("https")), &ca);
     assert!(wrong_key.contains("IotHubUnauthorized"), "{wrong_key}");

@@ -7,15 +7,14 @@ use crate::mqtt_client::{Device, Mqtt};
 use crate::packets;
 use crate::support::HubProcess;
 
-/// Runs a command, checks its exit code, and returns standard output and standard error.
-fn run(hub: &HubProcess, arguments: &[&str], code: i32) -> (String, String) {
-    let (ended, out, err) = hub.cli(arguments);
-    assert_eq!(ended, Some(code), "{arguments:?}\n{out}\n{err}");
-    (out, err)
+/// Runs a command, and checks its exit code and that its standard error contains `part`.
+fn check_stderr(hub: &HubProcess, arguments: &[&str], code: i32, part: &str) {
+    let (_, err) = hub.run(arguments, code);
+    assert!(err.contains(part), "{arguments:?}: {err}");
 }
 
 fn run_json(hub: &HubProcess, arguments: &[&str], code: i32) -> Value {
-    serde_json::from_str(&run(hub, arguments, code).0).expect("JSON")
+    serde_json::from_str(&hub.run(arguments, code).0).expect("JSON")
 }
 
 #[test]
@@ -35,16 +34,13 @@ fn updates_and_replaces_twins_with_etags() {
 
     let etag = twin["etag"].as_str().expect("an ETag").to_owned();
     let guarded = ["twin", "update", "dev1", "--tags", r#"{"t":5}"#, "--if-match", &etag];
-    run(&hub, &guarded, 0);
-    let (_, err) = run(&hub, &guarded, 1);
-    assert!(err.contains("HTTP 412"), "{err}");
+    hub.run(&guarded, 0);
+    check_stderr(&hub, &guarded, 1, "HTTP 412");
 
-    let (out, _) = run(&hub, &["twin", "show", "dev1"], 0);
+    let (out, _) = hub.run(&["twin", "show", "dev1"], 0);
     assert!(out.contains("  t: 5\n") && out.contains("  c: 4\n"), "{out}");
-    let (_, err) = run(&hub, &["twin", "show", "nobody"], 1);
-    assert!(err.contains("HTTP 404"), "{err}");
-    let (_, err) = run(&hub, &["twin", "update", "dev1"], 2);
-    assert!(err.contains("--desired"), "{err}");
+    check_stderr(&hub, &["twin", "show", "nobody"], 1, "HTTP 404");
+    check_stderr(&hub, &["twin", "update", "dev1"], 2, "--desired");
 }
 
 #[test]
@@ -65,7 +61,7 @@ fn calls_a_method_on_several_devices() {
         device
     });
     let call = ["method", "invoke", "echo", "here", "away", "--payload", r#"{"x":[1]}"#];
-    let (out, err) = run(&hub, &[&call[..], &["--json"]].concat(), 1);
+    let (out, err) = hub.run(&[&call[..], &["--json"]].concat(), 1);
     let answers: Value = serde_json::from_str(&out).expect("JSON");
     assert_eq!(answers[0], json!({"deviceId": "here", "status": 200, "payload": {"x": [1]}}));
     assert_eq!(answers[1]["deviceId"], "away");
@@ -73,10 +69,9 @@ fn calls_a_method_on_several_devices() {
     assert!(err.contains("1 of 2 calls"), "{err}");
     drop(echo.join().expect("the device answers"));
 
-    let (out, _) = run(&hub, &["method", "invoke", "echo", "away"], 1);
+    let (out, _) = hub.run(&["method", "invoke", "echo", "away"], 1);
     assert!(out.starts_with("away\tfailed\t"), "{out}");
-    let (_, err) = run(&hub, &["method", "invoke", "echo", "away", "--payload", "{"], 2);
-    assert!(err.contains("invalid JSON"), "{err}");
+    check_stderr(&hub, &["method", "invoke", "echo", "away", "--payload", "{"], 2, "invalid JSON");
 }
 
 #[test]
@@ -90,7 +85,7 @@ fn sends_and_purges_messages_and_shows_feedback() {
     device.send(&packets::subscribe(1, &[("devices/dev1/messages/devicebound/#".to_owned(), 0)]));
     assert_eq!(device.read(5), [0x90, 3, 0, 1, 0]);
     let send = ["c2d", "send", "dev1", "hello", "--property", "room=kitchen", "--expiry", "600"];
-    let (id, _) = run(&hub, &send, 0);
+    let (id, _) = hub.run(&send, 0);
     let (topic, payload) = published(&mut device);
     assert_eq!(payload, b"hello");
     assert!(topic.contains("room=kitchen") && topic.contains(id.trim_end()), "{topic}");
@@ -98,11 +93,11 @@ fn sends_and_purges_messages_and_shows_feedback() {
 
     hub.create_device("dev2");
     for id in ["m1", "m2"] {
-        let sent = run(&hub, &["c2d", "send", "dev2", "x", "--ack", "full", "--message-id", id], 0);
+        let sent = hub.run(&["c2d", "send", "dev2", "x", "--ack", "full", "--message-id", id], 0);
         assert_eq!(sent.0.trim_end(), id);
     }
-    assert_eq!(run(&hub, &["c2d", "purge", "dev2"], 0).0, "2\n");
-    assert_eq!(run(&hub, &["c2d", "purge", "dev2"], 0).0, "0\n");
+    assert_eq!(hub.run(&["c2d", "purge", "dev2"], 0).0, "2\n");
+    assert_eq!(hub.run(&["c2d", "purge", "dev2"], 0).0, "0\n");
 
     // The first batch is abandoned, so the next receiver gets it.
     let batch = ask(&hub, "GET /messages/serviceBound/feedback", "", "");
@@ -114,22 +109,16 @@ fn sends_and_purges_messages_and_shows_feedback() {
     assert_eq!(summary(&ask(&hub, &format!("POST {path}/abandon"), "", "")), "204");
     let twice = summary(&ask(&hub, &format!("DELETE {path}"), "", ""));
     assert!(twice.starts_with("412 "), "{twice}");
-    let (out, _) = run(&hub, &["c2d", "feedback", "--follow", "--count", "2", "--json"], 0);
+    let (out, _) = hub.run(&["c2d", "feedback", "--follow", "--count", "2", "--json"], 0);
     let records: Vec<Value> =
         out.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
     let ids: Vec<&Value> = records.iter().map(|record| &record["originalMessageId"]).collect();
     assert_eq!(ids, ["m1", "m2"]);
     assert!(records.iter().all(|record| record["statusCode"] == "Purged"), "{out}");
-    assert_eq!(
-        run(&hub, &["c2d", "feedback"], 0).0,
-        "",
-        "feedback is deleted after it was printed"
-    );
+    assert_eq!(hub.run(&["c2d", "feedback"], 0).0, "", "feedback is deleted after it was printed");
 
-    let (_, err) = run(&hub, &["c2d", "send", "dev1", "--property", "na me=x"], 2);
-    assert!(err.contains("header"), "{err}");
-    let (_, err) = run(&hub, &["c2d", "send", "nobody", "x"], 1);
-    assert!(err.contains("HTTP 404"), "{err}");
+    check_stderr(&hub, &["c2d", "send", "dev1", "--property", "na me=x"], 2, "header");
+    check_stderr(&hub, &["c2d", "send", "nobody", "x"], 1, "HTTP 404");
 }
 
 #[test]
@@ -141,22 +130,19 @@ fn adds_lists_and_removes_certificate_authorities() {
     let file = hub.dir().join("factory.pem");
     std::fs::write(&file, params.self_signed(&key).expect("a CA").pem()).expect("a file");
     let file = file.display().to_string();
-    let (_, err) = run(&hub, &["ca", "add", "factory", &file], 0);
+    let (_, err) = hub.run(&["ca", "add", "factory", &file], 0);
     assert!(err.starts_with("added factory: "), "{err}");
-    let (out, _) = run(&hub, &["ca", "list"], 0);
+    let (out, _) = hub.run(&["ca", "list"], 0);
     assert!(out.starts_with("factory\t") && out.contains("\tyes\t"), "{out}");
     let list = run_json(&hub, &["ca", "list", "--json"], 0);
     assert_eq!(list[0]["properties"]["isVerified"], true);
-    let (_, err) = run(&hub, &["ca", "remove", "factory"], 0);
-    assert!(err.contains("removed factory"), "{err}");
-    let (_, err) = run(&hub, &["ca", "remove", "factory"], 0);
-    assert!(err.contains("nothing to remove"), "{err}");
-    assert_eq!(run(&hub, &["ca", "list"], 0).0, "");
+    check_stderr(&hub, &["ca", "remove", "factory"], 0, "removed factory");
+    check_stderr(&hub, &["ca", "remove", "factory"], 0, "nothing to remove");
+    assert_eq!(hub.run(&["ca", "list"], 0).0, "");
 
-    let (_, err) = run(&hub, &["ca", "add", "factory", "/nowhere.pem"], 2);
-    assert!(err.contains("/nowhere.pem"), "{err}");
+    check_stderr(&hub, &["ca", "add", "factory", "/nowhere.pem"], 2, "/nowhere.pem");
     let listeners = hub.dir().join("listeners.json").display().to_string();
-    let (_, err) = run(&hub, &["ca", "add", "factory", &listeners], 1);
+    let (_, err) = hub.run(&["ca", "add", "factory", &listeners], 1);
     assert!(err.starts_with("error: "), "{err}");
 }
 

@@ -80,8 +80,7 @@ fn shows_stored_events_as_text_and_json() {
 
     let partition = events[0]["partition"].to_string();
     let from_second = ["events", "--partition", &partition, "--from", "sequence:1", "--count", "2"];
-    let (code, out, _) = hub.cli(&from_second);
-    assert_eq!(code, Some(0), "{out}");
+    let (out, _) = hub.run(&from_second, 0);
     let lines: Vec<&str> = out.lines().collect();
     assert!(lines[0].contains(&format!("{partition}/1  dev1  not json  room=kitchen")), "{out}");
     assert!(lines[1].contains(r#"{"t":3}"#), "{out}");

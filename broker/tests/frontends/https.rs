@@ -54,14 +54,10 @@ impl Https {
     /// Reads until the hub closes the connection, which must happen within the time limit.
     pub fn rest(&mut self) -> String {
         let mut answer = Vec::new();
-        match self.0.read_to_end(&mut answer) {
-            Ok(_) => {}
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset
-                ) => {}
-            Err(error) => panic!("the hub does not close: {error}"),
+        if let Err(error) = self.0.read_to_end(&mut answer) {
+            let is_closed =
+                matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset);
+            assert!(is_closed, "the hub does not close: {error}");
         }
         String::from_utf8(answer).expect("text")
     }

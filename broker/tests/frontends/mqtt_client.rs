@@ -26,11 +26,6 @@ impl Device {
         Self { id: id.to_owned(), key }
     }
 
-    /// A token with the key of the device, for any resource.
-    pub fn token(&self, resource: &str, expiry: u64) -> String {
-        token(resource, "", &self.key, KeyForm::Decoded, expiry).unwrap()
-    }
-
     /// A valid CONNECT.
     pub fn connect(&self) -> Vec<u8> {
         self.connect_with(60, None)
@@ -38,17 +33,8 @@ impl Device {
 
     /// A valid CONNECT with another keep alive or a will.
     pub fn connect_with(&self, keep_alive: u16, will: Option<&packets::Will>) -> Vec<u8> {
-        let token = self.token(&format!("localhost/devices/{}", self.id), FAR_FUTURE);
-        self.connect_as(keep_alive, will, &token)
-    }
-
-    /// A valid CONNECT with another token.
-    pub fn connect_as(
-        &self,
-        keep_alive: u16,
-        will: Option<&packets::Will>,
-        token: &str,
-    ) -> Vec<u8> {
+        let resource = format!("localhost/devices/{}", self.id);
+        let token = token(&resource, "", &self.key, KeyForm::Decoded, FAR_FUTURE).unwrap();
         let name = format!("localhost/{}/?api-version=2021-04-12", self.id);
         packets::connect(false, keep_alive, &self.id, will, Some(&name), Some(token.as_bytes()))
     }
@@ -109,15 +95,10 @@ impl Mqtt {
     /// Reads until the hub closes the connection, which must happen within the time limit.
     pub fn rest(&mut self) -> Vec<u8> {
         let mut answer = Vec::new();
-        let mut chunk = [0; 4096];
-        loop {
-            match self.0.read(&mut chunk) {
-                Ok(0) => return answer,
-                Ok(count) => answer.extend_from_slice(&chunk[..count]),
-                Err(error) if error.kind() == ErrorKind::ConnectionReset => return answer,
-                Err(error) => panic!("the hub does not close: {error}"),
-            }
+        if let Err(error) = self.0.read_to_end(&mut answer) {
+            assert_eq!(error.kind(), ErrorKind::ConnectionReset, "the hub does not close: {error}");
         }
+        answer
     }
 }
 

@@ -22,20 +22,15 @@ pub struct HubProcess {
 impl HubProcess {
     /// Starts a new hub with these additional arguments of `ironhub serve`, and waits until it is ready.
     pub fn start(flags: &[&str]) -> Self {
-        let mut hub = Self::stopped(flags);
-        hub.launch();
-        hub
-    }
-
-    /// A hub that is not started yet and has no data directory.
-    pub fn stopped(flags: &[&str]) -> Self {
         static NUMBER: AtomicU32 = AtomicU32::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let dir =
             std::env::temp_dir().join(format!("ironhub-test-{}-{number}", std::process::id()));
         let _ = std::fs::remove_dir_all(&dir);
         let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
-        Self { child: None, dir, flags, addresses: HashMap::new() }
+        let mut hub = Self { child: None, dir, flags, addresses: HashMap::new() };
+        hub.launch();
+        hub
     }
 
     /// Starts or restarts the hub with its data directory, and waits until it is ready.
@@ -136,10 +131,16 @@ impl HubProcess {
         (output.status.code(), text(output.stdout), text(output.stderr))
     }
 
+    /// Runs a command, checks its exit code, and returns standard output and standard error.
+    pub fn run(&self, arguments: &[&str], code: i32) -> (String, String) {
+        let (ended, out, err) = self.cli(arguments);
+        assert_eq!(ended, Some(code), "{arguments:?}\n{out}\n{err}");
+        (out, err)
+    }
+
     /// Creates a device with the command line and returns its connection string.
     pub fn create_device(&self, id: &str) -> String {
-        let (code, out, err) = self.cli(&["device", "create", id]);
-        assert_eq!(code, Some(0), "device create {id}: {err}");
+        let (out, _) = self.run(&["device", "create", id], 0);
         out.lines().next().expect("a connection string").to_owned()
     }
 }

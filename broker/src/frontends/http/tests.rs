@@ -46,6 +46,11 @@ fn scoped_token(policy: &str, resource: &str, expiry: u64) -> String {
     token(resource, policy, POLICY_KEY, KeyForm::Decoded, expiry).unwrap()
 }
 
+/// Runs a test with a new frontend.
+fn run_http(test: impl AsyncFnOnce(Frontend)) {
+    run(|| async { test(Frontend::new().await).await });
+}
+
 /// The HTTP frontend of a test hub without devices.
 struct Frontend {
     context: HttpContext,

@@ -153,8 +153,7 @@ fn operations_require_their_permission() {
 
 #[test]
 fn the_scope_of_a_token_limits_its_paths() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         http.ask("PUT /devices/d1", "{}").await;
         http.ask("PUT /devices/d10", "{}").await;
         for (scope, request, expected) in [
@@ -174,8 +173,7 @@ fn the_scope_of_a_token_limits_its_paths() {
 
 #[test]
 fn a_token_for_one_id_permits_no_bulk_requests() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         for (scope, request) in [
             ("/devices/query", "POST /devices/query"),
             ("/devices/keys", "POST /devices/keys/regenerate"),

@@ -2,12 +2,10 @@
 
 use bytes::Bytes;
 use hyper::Method;
-use hyper::client::conn::http2;
-use hyper_util::rt::{TokioExecutor, TokioIo};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use tokio::io::DuplexStream;
 
-use super::sockets::{PEER, connect, exchange};
+use super::sockets::{PEER, connect, exchange, handshake};
 use super::*;
 use crate::frontends::http::{AdminContext, serve_admin};
 
@@ -26,9 +24,7 @@ fn connect_admin() -> DuplexStream {
 
 /// Sends a request over HTTP/2. The client fails if the response to HEAD has content.
 async fn ask(stream: DuplexStream, method: Method, path: &str) -> (u16, String, Bytes) {
-    let (mut client, connection) =
-        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
-    tokio::spawn(connection);
+    let mut client = handshake(stream).await;
     let request = Request::builder().method(method).uri(format!("https://{HOST}{path}"));
     let reply = client.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
     let length = reply.headers()["content-length"].to_str().unwrap().to_owned();
@@ -37,8 +33,7 @@ async fn ask(stream: DuplexStream, method: Method, path: &str) -> (u16, String, 
 
 #[test]
 fn responses_to_head_have_a_length_and_no_content() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         for (is_admin, path, status) in [
             (false, "/", 404),
             (false, "/devices/d1", 401),

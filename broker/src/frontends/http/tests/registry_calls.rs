@@ -4,8 +4,7 @@ use super::*;
 
 #[test]
 fn creates_reads_updates_lists_and_deletes_devices() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let created =
             http.ask("PUT /devices/Dev-1?api-version=2021-04-12", r#"{"deviceId":"Dev-1"}"#).await;
         assert_eq!(created.summary(), "200");
@@ -38,8 +37,7 @@ fn creates_reads_updates_lists_and_deletes_devices() {
 
 #[test]
 fn put_updates_only_with_if_match() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let put = |condition: &str| {
             let header = if condition.is_empty() {
                 String::new()
@@ -67,8 +65,7 @@ fn put_updates_only_with_if_match() {
 
 #[test]
 fn delete_has_an_optional_condition() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         assert_eq!(
             http.ask("DELETE /devices/d1\nIf-Match: \"*\"", "").await.summary(),
             "404 404001"
@@ -84,8 +81,7 @@ fn delete_has_an_optional_condition() {
 
 #[test]
 fn accepts_all_valid_id_characters() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         for character in
             (' '..='~').filter(|c| c.is_ascii_alphanumeric() || "-:.+%_#*?!(),=@$'".contains(*c))
         {
@@ -102,8 +98,7 @@ fn accepts_all_valid_id_characters() {
 
 #[test]
 fn unsupported_requests_return_501() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let answer = http.ask("GET /$iothub/websocket", "").await;
         assert_eq!(answer.summary(), "501 501000");
         let message = answer.body["Message"].as_str().unwrap().to_owned();

@@ -3,7 +3,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use bytes::Bytes;
 use hyper::body::Incoming;
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
 use super::*;
@@ -44,6 +47,26 @@ pub(super) async fn exchange(http: &Frontend, request: &str) -> String {
     rest(&mut client).await
 }
 
+/// Checks the status of the response to a request on a new connection.
+async fn check_status(http: &Frontend, request: &str, status: u16) {
+    let answer = exchange(http, request).await;
+    assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{request:.400}: {answer}");
+}
+
+/// Begins HTTP/2 on a connection.
+pub(super) async fn handshake(stream: DuplexStream) -> SendRequest<Full<Bytes>> {
+    let (sender, connection) =
+        http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    tokio::spawn(connection);
+    sender
+}
+
+/// An HTTP/2 request with all permissions.
+fn request(method: &str, path: &str, body: impl Into<Bytes>) -> Request<Full<Bytes>> {
+    let builder = Request::builder().method(method).uri(format!("https://{HOST}/{path}"));
+    builder.header("authorization", token("iothubowner")).body(Full::new(body.into())).unwrap()
+}
+
 fn put(length: &str, body: &str) -> String {
     let token = token("iothubowner");
     format!(
@@ -53,8 +76,7 @@ fn put(length: &str, body: &str) -> String {
 
 #[test]
 fn connections_can_send_several_requests() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let mut client = connect(http.context.clone());
         let get = |end| {
             let token = token("iothubowner");
@@ -69,8 +91,7 @@ fn connections_can_send_several_requests() {
 
 #[test]
 fn unneeded_bodies_do_not_end_the_connection() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let mut client = connect(http.context.clone());
         let token = token("iothubowner");
         let get = |end| {
@@ -88,41 +109,31 @@ fn unneeded_bodies_do_not_end_the_connection() {
 
 #[test]
 fn accepts_chunked_bodies() {
-    run(|| async {
-        let http = Frontend::new().await;
-        let answer =
-            exchange(&http, &put("Transfer-Encoding: chunked", "1\r\n{\r\n1\r\n}\r\n0\r\n\r\n"))
-                .await;
-        assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    run_http(async |http| {
+        let request = put("Transfer-Encoding: chunked", "1\r\n{\r\n1\r\n}\r\n0\r\n\r\n");
+        check_status(&http, &request, 200).await;
         let endless = "7ff\r\n".to_owned() + &"y".repeat(0x7ff) + "\r\n";
-        let answer = exchange(&http, &put("Transfer-Encoding: chunked", &endless.repeat(33))).await;
-        assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
-        let answer = exchange(&http, &put("Transfer-Encoding: chunked", "zz\r\n{}\r\n")).await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+        check_status(&http, &put("Transfer-Encoding: chunked", &endless.repeat(33)), 413).await;
+        check_status(&http, &put("Transfer-Encoding: chunked", "zz\r\n{}\r\n"), 400).await;
     });
 }
 
 #[test]
 fn wrong_content_lengths_never_create_devices() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         // The announced size is too large: the rest never arrives.
-        let answer = exchange(&http, &put("Content-Length: 10", "{}")).await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+        check_status(&http, &put("Content-Length: 10", "{}"), 400).await;
         // The announced size is too small: the body is incomplete, and its rest is not a valid request.
-        let answer = exchange(&http, &put("Content-Length: 1", "{}")).await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+        check_status(&http, &put("Content-Length: 1", "{}"), 400).await;
         // The announced size is above the limit: refused without reading.
-        let answer = exchange(&http, &put("Content-Length: 99999999999", "{}")).await;
-        assert!(answer.starts_with("HTTP/1.1 413"), "{answer}");
+        check_status(&http, &put("Content-Length: 99999999999", "{}"), 413).await;
         for length in [
             "Content-Length: -1",
             "Content-Length: two",
             "Content-Length: 2\r\nContent-Length: 3",
             "Content-Length: 99999999999999999999999",
         ] {
-            let answer = exchange(&http, &put(length, "{}")).await;
-            assert!(answer.starts_with("HTTP/1.1 400"), "{length}: {answer}");
+            check_status(&http, &put(length, "{}"), 400).await;
         }
     });
 }
@@ -161,23 +172,16 @@ fn closes_connections_with_incomplete_headers() {
 
 #[test]
 fn refuses_headers_that_are_too_large() {
-    run(|| async {
-        let http = Frontend::new().await;
-        let answer = exchange(
-            &http,
-            &format!("GET /devices HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(HEAD_BYTES_MAX)),
-        )
-        .await;
-        assert!(answer.starts_with("HTTP/1.1 431"), "{answer}");
-        let answer = exchange(&http, "nonsense\r\n\r\n").await;
-        assert!(answer.starts_with("HTTP/1.1 400"), "{answer}");
+    run_http(async |http| {
+        let request = format!("GET /devices HTTP/1.1\r\nX: {}\r\n\r\n", "x".repeat(HEAD_BYTES_MAX));
+        check_status(&http, &request, 431).await;
+        check_status(&http, "nonsense\r\n\r\n", 400).await;
     });
 }
 
 #[test]
 fn draining_closes_idle_connections() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let (drain, draining) = watch::channel(false);
         let mut client = connect(HttpContext { draining, ..http.context.clone() });
         client.write_all(put("Content-Length: 2", "{}").as_bytes()).await.unwrap();
@@ -207,19 +211,13 @@ fn disconnects_http_2_clients_that_do_not_accept_the_response() {
         let (client, server) = duplex(64 * 1024);
         let served = tokio::spawn(speak_http(server, PEER.into(), Arc::new(http.context.clone())));
         // Answers pings.
-        let (mut sender, connection) =
-            hyper::client::conn::http2::Builder::new(hyper_util::rt::TokioExecutor::new())
-                .initial_stream_window_size(0_u32)
-                .handshake(hyper_util::rt::TokioIo::new(client))
-                .await
-                .unwrap();
-        tokio::spawn(connection);
-        let request = Request::builder()
-            .uri(format!("https://{HOST}/devices"))
-            .header("authorization", token("iothubowner"))
-            .body(Full::new(bytes::Bytes::new()))
+        let (mut sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .initial_stream_window_size(0_u32)
+            .handshake(TokioIo::new(client))
+            .await
             .unwrap();
-        let response = sender.send_request(request).await.unwrap();
+        tokio::spawn(connection);
+        let response = sender.send_request(request("GET", "devices", "")).await.unwrap();
         assert_eq!(response.status(), StatusCode::OK);
         tokio::time::timeout(SEND_STALL_MAX * 4, served).await.expect("disconnected").unwrap();
     });
@@ -241,8 +239,7 @@ impl UpgradeHandler for Teapot {
 
 #[test]
 fn passes_upgrades_to_their_handler() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         for (path, status) in [("/teapot", 418), ("/devices", 401)] {
             let mut client =
                 connect(HttpContext { upgrade: Some(Arc::new(Teapot)), ..http.context.clone() });
@@ -257,21 +254,11 @@ fn passes_upgrades_to_their_handler() {
 
 #[test]
 fn http_2_supports_concurrent_requests() {
-    run(|| async {
-        let http = Frontend::new().await;
-        let client = hyper_util::rt::TokioIo::new(connect(http.context.clone()));
-        let executor = hyper_util::rt::TokioExecutor::new();
-        let (sender, connection) =
-            hyper::client::conn::http2::handshake(executor, client).await.unwrap();
-        tokio::spawn(connection);
+    run_http(async |http| {
+        let sender = handshake(connect(http.context.clone())).await;
         let put = |n: usize, body: String| {
             let mut sender = sender.clone();
-            let request = Request::builder()
-                .method("PUT")
-                .uri(format!("https://{HOST}/devices/d{n}"))
-                .header("authorization", token("iothubowner"))
-                .body(Full::new(bytes::Bytes::from(body)))
-                .unwrap();
+            let request = request("PUT", &format!("devices/d{n}"), body);
             async move { sender.send_request(request).await.unwrap().status().as_u16() }
         };
         let created = futures_util::future::join_all((0..100).map(|n| put(n, "{}".into()))).await;
@@ -288,28 +275,19 @@ fn http_2_limits_the_requests_that_continue_after_a_reset() {
         let disks = Disks::new();
         let hub = TestHub::start(&disks, Default::default()).await;
         hub.create("d").await;
-        let client = hyper_util::rt::TokioIo::new(connect(context(hub.frontend_router())));
-        let executor = hyper_util::rt::TokioExecutor::new();
-        let (mut sender, connection) =
-            hyper::client::conn::http2::handshake(executor, client).await.unwrap();
-        tokio::spawn(connection);
-        let request = |method, path| {
-            let builder = Request::builder().method(method).uri(format!("https://{HOST}/{path}"));
-            builder
-                .header("authorization", token("iothubowner"))
-                .body(Full::<&[u8]>::default())
-                .unwrap()
-        };
+        let mut sender = handshake(connect(context(hub.frontend_router()))).await;
+
         disks.set_stalled(true);
         for _ in 0..2 * H2_DETACHED_MAX {
-            let message = sender.send_request(request("POST", "devices/d/messages/events"));
+            let message = sender.send_request(request("POST", "devices/d/messages/events", ""));
             // The hub has begun the message when it answers a later request.
-            sender.send_request(request("GET", "unknown")).await.unwrap();
+            sender.send_request(request("GET", "unknown", "")).await.unwrap();
             drop(message);
         }
-        sender.send_request(request("GET", "unknown")).await.unwrap();
+        sender.send_request(request("GET", "unknown", "")).await.unwrap();
         disks.set_stalled(false);
-        let last = sender.send_request(request("POST", "devices/d/messages/events")).await.unwrap();
+        let last =
+            sender.send_request(request("POST", "devices/d/messages/events", "")).await.unwrap();
         assert_eq!(last.status(), StatusCode::NO_CONTENT);
         assert_eq!(hub.events(0).await.len(), H2_DETACHED_MAX + 1);
     });
@@ -326,8 +304,7 @@ async fn send_all_then_read(http: &Frontend, request: &str, buffer: usize) -> St
 
 #[test]
 fn clients_receive_the_error_after_sending_a_refused_body() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let body = "y".repeat(300_000);
         let length = format!("Connection: close\r\nContent-Length: {}", body.len());
         let large = put(&length, &body);
@@ -339,8 +316,7 @@ fn clients_receive_the_error_after_sending_a_refused_body() {
 
 #[test]
 fn expect_100_continue_is_answered_immediately() {
-    run(|| async {
-        let http = Frontend::new().await;
+    run_http(async |http| {
         let mut client = connect(http.context.clone());
         let length = "Connection: close\r\nExpect: 100-continue\r\nContent-Length: 300000";
         client.write_all(put(length, "").as_bytes()).await.unwrap();
