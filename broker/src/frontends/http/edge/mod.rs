@@ -13,7 +13,6 @@ use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::json::TextFields;
 
-use self::modules::ModuleBody;
 use super::HttpContext;
 use super::access::{Identified, Sender};
 use super::body::{self, JSON_BODY_BYTES_MAX};
@@ -27,16 +26,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/devicesAndModulesInTargetDeviceScope"],
         "list_scope",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                scope::page(
-                    &gateway(call.sender, call.context).await?,
-                    &read(call.body, scope::PageBody::read).await?,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(scope::page(call)),
     )
     .doc("List the devices and modules in the scope of an edge device", OBJECT)
     .body(Json("ScopeRequest")),
@@ -45,16 +35,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/getDeviceAndModuleOnBehalfOf"],
         "get_scope_identity",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                scope::entry(
-                    &gateway(call.sender, call.context).await?,
-                    read(call.body, scope::EntryBody::read).await?,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(scope::entry(call)),
     )
     .doc("Get an identity in the scope of an edge device", OBJECT)
     .body(Json("ScopeIdentityRequest")),
@@ -64,12 +45,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/devicesAndModulesInDeviceScope"],
         "list_scope",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                scope::own_page(&gateway(call.sender, call.context).await?, call.head, call.context)
-                    .await
-            })
-        },
+        |call| Box::pin(scope::own_page(call)),
     )
     .doc("List the devices and modules in the scope of the calling edge device", OBJECT)
     .query(&[("deviceCount", "Text"), ("continuationToken", "Text")]),
@@ -78,16 +54,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/deviceAndModuleInDeviceScope"],
         "get_scope_identity",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                scope::own_entry(
-                    &gateway(call.sender, call.context).await?,
-                    call.head,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(scope::own_entry(call)),
     )
     .doc("Get an identity in the scope of the calling edge device", OBJECT)
     .query(&[("targetDeviceId", "Text"), ("targetModuleId", "Text")]),
@@ -96,17 +63,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/putModuleOnBehalfOf"],
         "put_module_below",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                modules::put(
-                    &gateway(call.sender, call.context).await?,
-                    call.head,
-                    read(call.body, modules::PutBody::read).await?,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(modules::put(call)),
     )
     .doc("Create a module of a child device, or update it with If-Match", MODULE)
     .body(Json("ModuleBelowRequest"))
@@ -117,16 +74,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/getModuleOnBehalfOf"],
         "get_module_below",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                modules::get(
-                    &gateway(call.sender, call.context).await?,
-                    &read(call.body, |body| ModuleBody::read(body, "targetModuleId")).await?,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(modules::get(call)),
     )
     .doc("Get a module of a child device", MODULE)
     .body(Json("ModuleBelowRequest")),
@@ -135,16 +83,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/getModulesOnTargetDevice"],
         "list_modules_below",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                modules::list(
-                    &gateway(call.sender, call.context).await?,
-                    &read::<String>(call.body, |body| body.required_text("authChain")).await?,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(modules::list(call)),
     )
     .doc("List the modules of a child device", &[(200, List("Module"))])
     .body(Json("ModuleBelowRequest")),
@@ -153,17 +92,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/modules/{}/deleteModuleOnBehalfOf"],
         "delete_module_below",
         Access::EdgeHub,
-        |call| {
-            Box::pin(async move {
-                modules::delete(
-                    &gateway(call.sender, call.context).await?,
-                    call.head,
-                    &read(call.body, |body| ModuleBody::read(body, "moduleId")).await?,
-                    call.context,
-                )
-                .await
-            })
-        },
+        |call| Box::pin(modules::delete(call)),
     )
     .doc("Delete a module of a child device", DONE)
     .body(Json("ModuleBelowRequest"))
@@ -180,7 +109,7 @@ async fn gateway(sender: Sender, context: &HttpContext) -> Result<DeviceIdentity
 
 async fn read<T>(
     body: RequestBody<'_>,
-    convert: fn(&TextFields) -> Result<T, HubError>,
+    convert: impl FnOnce(&TextFields) -> Result<T, HubError>,
 ) -> Result<T, HttpError> {
     Ok(TextFields::read_body(&body::read(body, JSON_BODY_BYTES_MAX).await?, convert)?)
 }

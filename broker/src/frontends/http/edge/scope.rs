@@ -1,6 +1,5 @@
 //! The scope of a gateway: identities with their keys, which `$edgeHub` needs to authenticate its clients.
 
-use http::request::Parts;
 use ironhub_api::replies::identities::Credentials;
 use ironhub_api::requests::edge::{ReadScope, ReadScopeIdentity};
 use ironhub_api::views::ScopeIdentities;
@@ -8,60 +7,41 @@ use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::edge::{EDGE_HUB, ScopePosition};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_domain::json::TextFields;
 use ironhub_wire::mqtt::percent;
-use ironhub_wire::query_string;
 use serde_json::{Value, json};
 
-use super::target;
+use super::{gateway, read, target};
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
-use crate::frontends::http::service::request::json_reply;
+use crate::frontends::http::operation::Call;
+use crate::frontends::http::service::request::{json_reply, parameter};
 
 /// Default page size, the same as in IoT Edge.
 const PAGE_SIZE: usize = 10;
 
-pub(super) struct PageBody {
-    page_size: Option<usize>,
-    continuation_link: Option<String>,
-    auth_chain: String,
-}
-
-impl PageBody {
-    pub(super) fn read(body: &TextFields) -> Result<Self, HubError> {
-        Ok(Self {
-            page_size: body.read("pageSize", "must be an integer that is not negative")?,
-            continuation_link: body.text("continuationLink")?,
-            auth_chain: body.required_text("authChain")?,
-        })
-    }
-}
-
 /// `POST …/devicesAndModulesInTargetDeviceScope`.
-pub(super) async fn page(
-    gateway: &DeviceIdentity,
-    request: &PageBody,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let edge = target(&request.auth_chain)?;
-    let from = request.continuation_link.as_deref();
-    let page = read_page(gateway, &edge, from, request.page_size, context).await?;
+pub(super) async fn page(call: Call<'_>) -> Result<Reply, HttpError> {
+    let gateway = gateway(call.sender, call.context).await?;
+    let (size, from, auth_chain) = read(call.body, |body| {
+        let size = body.read("pageSize", "must be an integer that is not negative")?;
+        Ok((size, body.text("continuationLink")?, body.required_text("authChain")?))
+    })
+    .await?;
+    let edge = target(&auth_chain)?;
+    let page = read_page(&gateway, &edge, from.as_deref(), size, call.context).await?;
     Ok(page_reply(&page, page.next.as_ref().map(ToString::to_string)))
 }
 
 /// `GET …/devicesAndModulesInDeviceScope`. The continuation link is the path of the next request.
-pub(super) async fn own_page(
-    gateway: &DeviceIdentity,
-    head: &Parts,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let from = parameter(head, "continuationToken");
-    let count = parameter(head, "deviceCount");
+pub(super) async fn own_page(call: Call<'_>) -> Result<Reply, HttpError> {
+    let gateway = gateway(call.sender, call.context).await?;
+    let from = parameter(call.head, "continuationToken");
+    let count = parameter(call.head, "deviceCount");
     let count = count
         .map(|count| count.parse())
         .transpose()
         .map_err(|_| HubError::InvalidArgument("deviceCount must be an integer".into()))?;
-    let page = read_page(gateway, &gateway.id, from.as_deref(), count, context).await?;
+    let page = read_page(&gateway, &gateway.id, from.as_deref(), count, call.context).await?;
     let link = page.next.as_ref().map(|next| {
         let mut device = String::new();
         let mut token = String::new();
@@ -94,41 +74,23 @@ async fn read_page(
     Ok(context.router.call(read).await?)
 }
 
-pub(super) struct EntryBody {
-    target_device_id: String,
-    target_module_id: Option<String>,
-    auth_chain: String,
-}
-
-impl EntryBody {
-    pub(super) fn read(body: &TextFields) -> Result<Self, HubError> {
-        Ok(Self {
-            target_device_id: body.required_text("targetDeviceId")?,
-            target_module_id: body.text("targetModuleId")?,
-            auth_chain: body.required_text("authChain")?,
-        })
-    }
-}
-
 /// `POST …/getDeviceAndModuleOnBehalfOf`. The chain begins with the edge device to which the identity connected.
-pub(super) async fn entry(
-    gateway: &DeviceIdentity,
-    request: EntryBody,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let edge = target(&request.auth_chain)?;
-    read_entry(gateway, &edge, &request.target_device_id, request.target_module_id, context).await
+pub(super) async fn entry(call: Call<'_>) -> Result<Reply, HttpError> {
+    let gateway = gateway(call.sender, call.context).await?;
+    let (device, module, auth_chain) = read(call.body, |body| {
+        let device = body.required_text("targetDeviceId")?;
+        Ok((device, body.text("targetModuleId")?, body.required_text("authChain")?))
+    })
+    .await?;
+    read_entry(&gateway, &target(&auth_chain)?, &device, module, call.context).await
 }
 
 /// `GET …/deviceAndModuleInDeviceScope`.
-pub(super) async fn own_entry(
-    gateway: &DeviceIdentity,
-    head: &Parts,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let device = parameter(head, "targetDeviceId").unwrap_or_default();
-    let module = parameter(head, "targetModuleId");
-    read_entry(gateway, &gateway.id, &device, module, context).await
+pub(super) async fn own_entry(call: Call<'_>) -> Result<Reply, HttpError> {
+    let gateway = gateway(call.sender, call.context).await?;
+    let device = parameter(call.head, "targetDeviceId").unwrap_or_default();
+    let module = parameter(call.head, "targetModuleId");
+    read_entry(&gateway, &gateway.id, &device, module, call.context).await
 }
 
 async fn read_entry(
@@ -177,10 +139,4 @@ fn module_json(module: &ModuleIdentity) -> Value {
         "generationId": module.generation,
         "authentication": Credentials::from(&module.authentication),
     })
-}
-
-/// Returns a decoded query parameter.
-fn parameter(head: &Parts, name: &str) -> Option<String> {
-    let value = query_string::find(head.uri.query()?, name)?;
-    Some(percent::decode(value).into_owned())
 }
