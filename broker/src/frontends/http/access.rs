@@ -163,14 +163,9 @@ pub(super) async fn admit(
                 Err(refused) => Err(refused.into()),
             }
         }
-        Access::Identity => {
+        access @ (Access::Identity | Access::EdgeHub) => {
             let identity = matched.identity()?;
-            let connected = authenticate_identity(&identity, head, context).await?;
-            Ok(Sender::of_identity(identity, connected))
-        }
-        Access::EdgeHub => {
-            let identity = matched.identity()?;
-            if !is_edge_hub(identity.module.as_ref()) {
+            if access == Access::EdgeHub && !is_edge_hub(identity.module.as_ref()) {
                 let why = format!("only $edgeHub may request other identities, not {identity}");
                 return Err(HubError::Unauthorized(why).into());
             }

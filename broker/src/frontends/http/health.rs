@@ -7,9 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use http_body_util::Full;
-use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue};
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::service::service_fn;
 use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::TokioIo;
@@ -26,6 +25,7 @@ use crate::net::Peer;
 
 use super::errors::{JSON, Reply};
 use super::listener::{HEAD_TIME_MAX, builder, remove_content, wait_for_drain};
+use super::service::request::content_reply;
 use super::timeout_stream::TimeoutStream;
 
 /// Version 0.0.4 of the text format, which all Prometheus-compatible scrapers support.
@@ -140,28 +140,17 @@ async fn can_read(file: &Path) -> bool {
 pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
     let path = request.uri().path();
     let path = path.strip_suffix('/').unwrap_or(path);
-    let known =
-        matches!(path, "/health/live" | "/health/ready" | "/metrics" | "/cluster" | "/ca.pem");
-    match (request.method(), path) {
-        (&Method::GET | &Method::HEAD, "/health/live") => {
-            json_reply(StatusCode::OK, &json!({"status": "live"}))
-        }
-        (&Method::GET | &Method::HEAD, "/health/ready") => {
-            ready((context.not_ready)(), &(context.cluster)())
-        }
-        (&Method::GET | &Method::HEAD, "/cluster") => {
-            json_reply(StatusCode::OK, &json!((context.cluster)()))
-        }
-        (&Method::GET | &Method::HEAD, "/metrics") => {
-            let mut reply = Reply::new(Full::new(context.metrics.render().into()));
-            reply.headers_mut().insert(CONTENT_TYPE, PROMETHEUS_TEXT);
-            reply
-        }
-        (&Method::GET | &Method::HEAD, "/ca.pem") => certificate_authority(&context.ca_file),
-        (_, _) if known => {
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    match path {
+        LIVE if is_read => json_reply(StatusCode::OK, &json!({"status": "live"})),
+        "/health/ready" if is_read => ready((context.not_ready)(), &(context.cluster)()),
+        "/cluster" if is_read => json_reply(StatusCode::OK, &json!((context.cluster)())),
+        "/metrics" if is_read => content_reply(PROMETHEUS_TEXT, context.metrics.render()),
+        "/ca.pem" if is_read => certificate_authority(&context.ca_file),
+        LIVE | "/health/ready" | "/cluster" | "/metrics" | "/ca.pem" => {
             json_reply(StatusCode::METHOD_NOT_ALLOWED, &json!({"error": "only GET is allowed"}))
         }
-        (_, _) => json_reply(
+        _ => json_reply(
             StatusCode::NOT_FOUND,
             &json!({"error": "not found; available paths: /health/live, /health/ready, /metrics, /cluster, /ca.pem"}),
         ),
@@ -182,11 +171,7 @@ fn ready(reasons: Vec<String>, cluster: &ClusterStatus) -> Reply {
 /// The file is small, and only new applications ask for it, so it is read directly.
 fn certificate_authority(file: &Path) -> Reply {
     match std::fs::read(file) {
-        Ok(pem) => {
-            let mut reply = Reply::new(Full::new(pem.into()));
-            reply.headers_mut().insert(CONTENT_TYPE, PEM);
-            reply
-        }
+        Ok(pem) => content_reply(PEM, pem),
         Err(_) => json_reply(
             StatusCode::SERVICE_UNAVAILABLE,
             &json!({"error": "the node has no certificate authority yet"}),
@@ -195,9 +180,8 @@ fn certificate_authority(file: &Path) -> Reply {
 }
 
 fn json_reply(status: StatusCode, body: &Value) -> Reply {
-    let mut reply = Reply::new(Full::new(Bytes::from(body.to_string())));
+    let mut reply = content_reply(JSON, body.to_string());
     *reply.status_mut() = status;
-    reply.headers_mut().insert(CONTENT_TYPE, JSON);
     reply
 }
 

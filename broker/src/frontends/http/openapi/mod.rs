@@ -10,14 +10,13 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use http_body_util::Full;
-use hyper::header::CONTENT_TYPE;
 use ironhub_domain::console::Role;
 use serde_json::{Map, Value, json};
 
-use super::errors::{JSON, Reply};
+use super::errors::JSON;
 use super::operation::{Access, Content, OBJECT, Operation};
 use super::route::rows;
+use super::service::request::content_reply;
 
 /// Errors that all operations can return: invalid requests, and temporary errors of the hub.
 const ERRORS: [u16; 12] = [400, 401, 403, 404, 405, 408, 412, 413, 429, 500, 501, 503];
@@ -28,16 +27,10 @@ static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| document().to_string().into(
 /// The document itself. It needs no token.
 pub(super) const OPERATIONS: &[Operation] =
     &[Operation::new("GET", &["openapi.json"], "openapi", Access::Public, |_| {
-        Box::pin(async { Ok(reply()) })
+        Box::pin(async { Ok(content_reply(JSON, DOCUMENT.clone())) })
     })
     .role(Role::Viewer)
     .doc("Get this document", OBJECT)];
-
-fn reply() -> Reply {
-    let mut reply = Reply::new(Full::new(DOCUMENT.clone()));
-    reply.headers_mut().insert(CONTENT_TYPE, JSON);
-    reply
-}
 
 fn document() -> Value {
     let mut paths: Map<String, Value> = Map::new();

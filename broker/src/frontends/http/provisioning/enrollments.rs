@@ -25,8 +25,8 @@ use crate::frontends::http::body::read_large;
 use crate::frontends::http::console::roles::{Visit, hides_keys};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, Content, DONE, Json, KeysOf, List, OBJECT, Operation, Path, Policy, READ, READ_WRITE,
-    Subject,
+    Access, Call, Content, DONE, Json, KeysOf, List, OBJECT, Operation, Path, Policy, READ,
+    READ_WRITE, Subject,
 };
 use crate::frontends::http::service::request::{if_match, json_reply, no_content, typed_reply};
 use crate::net::x509::{UploadError, parse_enrolled, parse_signing};
@@ -34,45 +34,34 @@ use crate::router::Router;
 
 const ENROLLMENT: &[(u16, Content)] = &[(200, Json("Enrollment"))];
 
+const READER: Access = Policy(READ, Path("enrollments"));
+const WRITER: Access = Policy(READ_WRITE, Path("enrollments"));
+const GROUP_READER: Access = Policy(READ, Path("enrollmentGroups"));
+const GROUP_WRITER: Access = Policy(READ_WRITE, Path("enrollmentGroups"));
+
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new(
-        "POST",
-        &["enrollments/query"],
-        "query_enrollments",
-        Policy(READ, Path("enrollments")),
-        |call| Box::pin(query(Individual, call)),
-    )
+    Operation::new("POST", &["enrollments/query"], "query_enrollments", READER, |call| {
+        Box::pin(query(Individual, call))
+    })
     .role(Role::Operator)
     .doc("List enrollments, page by page", &[(200, List("Object"))])
     .of_provisioning(),
-    Operation::new(
-        "POST",
-        &["enrollments"],
-        "change_enrollments",
-        Policy(READ_WRITE, Path("enrollments")),
-        |call| Box::pin(bulk(Individual, call)),
-    )
+    Operation::new("POST", &["enrollments"], "change_enrollments", WRITER, |call| {
+        Box::pin(bulk(Individual, call))
+    })
     .doc("Create, update or delete up to 100 enrollments", OBJECT)
     .body(Json("EnrollmentChanges"))
     .changes(Subject::Device)
     .of_provisioning(),
-    Operation::new(
-        "GET",
-        &["enrollments/{}"],
-        "get_enrollment",
-        Policy(READ, Path("enrollments")),
-        |call| Box::pin(get(Individual, call)),
-    )
+    Operation::new("GET", &["enrollments/{}"], "get_enrollment", READER, |call| {
+        Box::pin(get(Individual, call))
+    })
     .role(Role::Operator)
     .doc("Get an enrollment, without its keys", ENROLLMENT)
     .of_provisioning(),
-    Operation::new(
-        "PUT",
-        &["enrollments/{}"],
-        "put_enrollment",
-        Policy(READ_WRITE, Path("enrollments")),
-        |call| Box::pin(put(Individual, call)),
-    )
+    Operation::new("PUT", &["enrollments/{}"], "put_enrollment", WRITER, |call| {
+        Box::pin(put(Individual, call))
+    })
     .role(Role::Owner)
     .returns(KeysOf::Device)
     .doc("Create an enrollment, or with If-Match replace it", ENROLLMENT)
@@ -80,13 +69,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .conditional()
     .changes(Subject::Device)
     .of_provisioning(),
-    Operation::new(
-        "DELETE",
-        &["enrollments/{}"],
-        "delete_enrollment",
-        Policy(READ_WRITE, Path("enrollments")),
-        |call| Box::pin(delete(Individual, call)),
-    )
+    Operation::new("DELETE", &["enrollments/{}"], "delete_enrollment", WRITER, |call| {
+        Box::pin(delete(Individual, call))
+    })
     .role(Role::Owner)
     .doc("Delete an enrollment; its devices stay", DONE)
     .conditional()
@@ -96,7 +81,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "POST",
         &["enrollments/{}/attestationmechanism"],
         "get_enrollment_keys",
-        Policy(READ_WRITE, Path("enrollments")),
+        WRITER,
         |call| Box::pin(attestation(Individual, call)),
     )
     .role(Role::Owner)
@@ -108,7 +93,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "POST",
         &["enrollmentGroups/query"],
         "query_enrollment_groups",
-        Policy(READ, Path("enrollmentGroups")),
+        GROUP_READER,
         |call| Box::pin(query(Group, call)),
     )
     .role(Role::Operator)
@@ -118,30 +103,22 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "POST",
         &["enrollmentGroups"],
         "change_enrollment_groups",
-        Policy(READ_WRITE, Path("enrollmentGroups")),
+        GROUP_WRITER,
         |call| Box::pin(bulk(Group, call)),
     )
     .doc("Create, update or delete up to 100 enrollment groups", OBJECT)
     .body(Json("EnrollmentChanges"))
     .changes(Subject::Hub)
     .of_provisioning(),
-    Operation::new(
-        "GET",
-        &["enrollmentGroups/{}"],
-        "get_enrollment_group",
-        Policy(READ, Path("enrollmentGroups")),
-        |call| Box::pin(get(Group, call)),
-    )
+    Operation::new("GET", &["enrollmentGroups/{}"], "get_enrollment_group", GROUP_READER, |call| {
+        Box::pin(get(Group, call))
+    })
     .role(Role::Operator)
     .doc("Get an enrollment group, without its keys", ENROLLMENT)
     .of_provisioning(),
-    Operation::new(
-        "PUT",
-        &["enrollmentGroups/{}"],
-        "put_enrollment_group",
-        Policy(READ_WRITE, Path("enrollmentGroups")),
-        |call| Box::pin(put(Group, call)),
-    )
+    Operation::new("PUT", &["enrollmentGroups/{}"], "put_enrollment_group", GROUP_WRITER, |call| {
+        Box::pin(put(Group, call))
+    })
     .role(Role::Owner)
     .returns(KeysOf::Hub)
     .doc("Create an enrollment group, or with If-Match replace it", ENROLLMENT)
@@ -153,7 +130,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "DELETE",
         &["enrollmentGroups/{}"],
         "delete_enrollment_group",
-        Policy(READ_WRITE, Path("enrollmentGroups")),
+        GROUP_WRITER,
         |call| Box::pin(delete(Group, call)),
     )
     .role(Role::Owner)
@@ -165,7 +142,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "POST",
         &["enrollmentGroups/{}/attestationmechanism"],
         "get_enrollment_group_keys",
-        Policy(READ_WRITE, Path("enrollmentGroups")),
+        GROUP_WRITER,
         |call| Box::pin(attestation(Group, call)),
     )
     .doc("Get the attestation of an enrollment group, with its keys", OBJECT)

@@ -1,11 +1,10 @@
 //! `/backups`: backups of the whole hub [choice: Azure IoT Hub has nothing like it]. They contain all keys, so they require
 //! a policy with all permissions. `docs/operations/backup.md` describes the operations.
 
-use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, HeaderValue};
+use hyper::header::HeaderValue;
 
 use super::cluster::{cluster, number};
-use super::request::{no_content, typed_reply};
+use super::request::{content_reply, no_content, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Any, Call, Nothing, OBJECT, OWNER, Operation, Path, Subject,
@@ -64,7 +63,5 @@ async fn read(call: Call<'_>) -> Result<Reply, HttpError> {
     let id = number("backup", call.id())?;
     let part = cluster(&call)?.read_backup(id, number("part", call.name())?);
     let Some(part) = part.await? else { return Ok(no_content()) };
-    let mut reply = Reply::new(Full::new(part));
-    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    Ok(reply)
+    Ok(content_reply(HeaderValue::from_static("application/octet-stream"), part))
 }

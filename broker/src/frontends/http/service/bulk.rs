@@ -10,30 +10,26 @@ use ironhub_domain::registry::{ItemFault, RegenerateRequest, bulk};
 
 use super::request::{json_reply, read_json};
 use crate::frontends::http::audit::Batch;
+use crate::frontends::http::body;
 use crate::frontends::http::errors::{ERROR_CODE, HttpError, Reply};
 use crate::frontends::http::operation::{
-    Json, OBJECT, Operation, Path, Policy, RequestBody, Subject, WRITE,
+    Access, Call, Json, OBJECT, Operation, Path, Policy, Subject, WRITE,
 };
-use crate::frontends::http::{HttpContext, body};
+
+const ACCESS: Access = Policy(WRITE, Path("devices"));
 
 /// The operations on many identities.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new("POST", &["devices"], "bulk_registry", Policy(WRITE, Path("devices")), |call| {
-        Box::pin(registry(call.body, call.context))
+    Operation::new("POST", &["devices"], "bulk_registry", ACCESS, |call| Box::pin(registry(call)))
+        .doc(
+            "Create, update or delete up to 100 identities",
+            &[(200, Json("BulkResult")), (400, Json("BulkResultOrError"))],
+        )
+        .body(Json("BulkItems"))
+        .changes(Subject::Device),
+    Operation::new("POST", &["devices/keys/regenerate"], "regenerate_keys", ACCESS, |call| {
+        Box::pin(regenerate_keys(call))
     })
-    .doc(
-        "Create, update or delete up to 100 identities",
-        &[(200, Json("BulkResult")), (400, Json("BulkResultOrError"))],
-    )
-    .body(Json("BulkItems"))
-    .changes(Subject::Device),
-    Operation::new(
-        "POST",
-        &["devices/keys/regenerate"],
-        "regenerate_keys",
-        Policy(WRITE, Path("devices")),
-        |call| Box::pin(regenerate_keys(call.sender.may_read(), call.body, call.context)),
-    )
     .doc("Renew the keys of up to 100 identities", OBJECT)
     .body(Json("RegenerateKeys"))
     .changes(Subject::Device),
@@ -45,15 +41,15 @@ const BULK_FAILED: HeaderValue = HeaderValue::from_static("BulkRegistryOperation
 const BULK_ERROR_CODE: HeaderName = HeaderName::from_static("iothuberrorcode");
 
 /// `POST /devices`: returns 200 if all items succeeded. Otherwise it returns 400, and the body contains the errors.
-async fn registry(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
-    let (text, _held) = read_json(body, BULK_JSON_BYTES_MAX, context).await?;
+async fn registry(call: Call<'_>) -> Result<Reply, HttpError> {
+    let (text, _held) = read_json(call.body, BULK_JSON_BYTES_MAX, call.context).await?;
     let items = bulk::parse(&text)?;
     drop(text);
     let ids = items.iter().map(|item| {
         item.as_ref().map_or_else(name_fault, |item| item.operation.identity().to_string())
     });
     let ids = ids.collect();
-    let faults = context.router.call(ChangeRegistry { items }).await?;
+    let faults = call.context.router.call(ChangeRegistry { items }).await?;
     // Status 400 would claim that these items are wrong, and have changed nothing.
     if let Some(fault) = faults.iter().find(|fault| is_caused_by_leader(&fault.error)) {
         return Err(fault.error.clone().into());
@@ -76,17 +72,13 @@ fn is_caused_by_leader(error: &HubError) -> bool {
 }
 
 /// `POST /devices/keys/regenerate`: always returns 200. The body contains the devices with new keys, and the errors.
-async fn regenerate_keys(
-    may_read: bool,
-    body: RequestBody<'_>,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let text = body::read(body, REGENERATE_JSON_BYTES_MAX).await?;
+async fn regenerate_keys(call: Call<'_>) -> Result<Reply, HttpError> {
+    let text = body::read(call.body, REGENERATE_JSON_BYTES_MAX).await?;
     let request = RegenerateRequest::parse(&text)?;
     let (rotated, faults) =
-        context.router.call(RegenerateKeys { request: request.clone() }).await?;
+        call.context.router.call(RegenerateKeys { request: request.clone() }).await?;
     let refused: Vec<String> = faults.iter().map(name_fault).collect();
     let ids = rotated.iter().map(|rotation| rotation.identity.to_string()).chain(refused.clone());
-    let reply = json_reply(&request.result_json(&rotated, &faults, may_read));
+    let reply = json_reply(&request.result_json(&rotated, &faults, call.sender.may_read()));
     Ok(Batch::new(ids.collect(), refused).attach(reply))
 }

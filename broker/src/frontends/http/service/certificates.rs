@@ -8,8 +8,6 @@
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use http::request::Parts;
-use hyper::StatusCode;
 use ironhub_api::replies::management::{AuthorityProperties, AuthorityResource, ResourceList};
 use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
 use ironhub_domain::HubError;
@@ -17,17 +15,18 @@ use ironhub_domain::auth::Authority;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::IfMatch;
 
-use super::request::{if_match, no_content, typed_reply};
-use super::routing::with_etag;
+use super::request::{created_if, if_match, no_content, typed_reply, with_etag};
 use crate::clock;
 use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, Policy, RequestBody, Resource,
+    Access, Call, DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, Policy, Resource,
     Subject,
 };
 use crate::net::x509::UploadedAuthority;
+
+const ACCESS: Access = Policy(OWNER, Resource::Certificate);
 
 /// The operations on certificate authorities.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -36,73 +35,54 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["certificates"],
         "list_certificates",
         Policy(OWNER, Path("certificates")),
-        |call| Box::pin(list(call.context)),
+        |call| Box::pin(list(call)),
     )
     .doc("List certificate authorities", OBJECT),
-    Operation::new(
-        "GET",
-        &["certificates/{}"],
-        "get_certificate",
-        Policy(OWNER, Resource::Certificate),
-        |call| Box::pin(get(call.id(), call.context)),
-    )
+    Operation::new("GET", &["certificates/{}"], "get_certificate", ACCESS, |call| {
+        Box::pin(get(call))
+    })
     .doc("Get a certificate authority", OBJECT),
-    Operation::new(
-        "PUT",
-        &["certificates/{}"],
-        "put_certificate",
-        Policy(OWNER, Resource::Certificate),
-        |call| Box::pin(put(call.id(), call.head, call.body, call.context)),
-    )
+    Operation::new("PUT", &["certificates/{}"], "put_certificate", ACCESS, |call| {
+        Box::pin(put(call))
+    })
     .doc("Register a certificate authority", NEW_OR_UPDATED)
     .body(Json("Certificate"))
     .conditional()
     .changes(Subject::Hub),
-    Operation::new(
-        "DELETE",
-        &["certificates/{}"],
-        "delete_certificate",
-        Policy(OWNER, Resource::Certificate),
-        |call| Box::pin(delete(call.id(), call.head, call.context)),
-    )
+    Operation::new("DELETE", &["certificates/{}"], "delete_certificate", ACCESS, |call| {
+        Box::pin(delete(call))
+    })
     .doc("Delete a certificate authority", DONE)
     .conditional()
     .changes(Subject::Hub),
 ];
 
 /// `GET /certificates`.
-async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
-    let authorities = context.router.authorities();
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let authorities = call.context.router.authorities();
     let value = authorities.iter().map(write).collect();
     typed_reply(&ResourceList { value })
 }
 
 /// `GET /certificates/{name}`.
-async fn get(name: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let authorities = context.router.authorities();
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let name = call.id();
+    let authorities = call.context.router.authorities();
     let found = authorities.iter().find(|authority| authority.is_named(name));
     reply(found.ok_or_else(|| HubError::CertificateNotFound(name.to_owned()))?)
 }
 
 /// `PUT /certificates/{name}`: returns 201 for a new certificate authority, and 200 for an updated one.
-async fn put(
-    name: &str,
-    head: &Parts,
-    body: RequestBody<'_>,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let condition = if_match(&head.headers)?;
-    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let name = call.id();
+    let condition = if_match(&call.head.headers)?;
+    let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let authority = read(name, &text)?;
     let authority = match condition {
-        None => create(authority, context).await?,
-        if_match => context.router.call(PutAuthority { authority, if_match }).await?,
+        None => create(authority, call.context).await?,
+        if_match => call.context.router.call(PutAuthority { authority, if_match }).await?,
     };
-    let mut reply = reply(&authority)?;
-    if authority.created == authority.updated {
-        *reply.status_mut() = StatusCode::CREATED;
-    }
-    Ok(reply)
+    Ok(created_if(authority.created == authority.updated, reply(&authority)?))
 }
 
 /// As in Azure, only a request with `If-Match` changes an authority. The same request can be repeated.
@@ -123,9 +103,10 @@ async fn create(authority: Authority, context: &HttpContext) -> Result<Authority
 }
 
 /// `DELETE /certificates/{name}`.
-async fn delete(name: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let delete = DeleteAuthority { name: name.to_owned(), if_match: if_match(&head.headers)? };
-    context.router.call(delete).await?;
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    let name = call.id();
+    let delete = DeleteAuthority { name: name.to_owned(), if_match: if_match(&call.head.headers)? };
+    call.context.router.call(delete).await?;
     Ok(no_content())
 }
 

@@ -2,7 +2,6 @@
 //!
 //! PUT creates a configuration, or updates it with `If-Match`.
 
-use http::request::Parts;
 use ironhub_api::requests::configurations::{
     ApplyContent, CountConfiguration, DeleteConfiguration, GetConfiguration, ListConfigurations,
     PutConfiguration,
@@ -15,24 +14,22 @@ use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::CONFIGURATION_JSON_BYTES_MAX;
 
 use super::devices::top;
-use super::request::{if_match, json_reply, no_content, read_json};
-use super::routing::with_etag;
+use super::request::{if_match, json_reply, no_content, read_json, with_etag};
+use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    DONE, Device, Json, List, OBJECT, Operation, Path, Policy, READ, RequestBody, Resource,
+    Access, Call, DONE, Device, Json, List, OBJECT, Operation, Path, Policy, READ, Resource,
     Subject, WRITE,
 };
-use crate::frontends::http::{HttpContext, body};
+
+const READER: Access = Policy(READ, Path("configurations"));
+const WRITER: Access = Policy(WRITE, Resource::Configuration);
 
 /// The operations on configurations.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new(
-        "GET",
-        &["configurations"],
-        "list_configurations",
-        Policy(READ, Path("configurations")),
-        |call| Box::pin(list(call.head, call.context)),
-    )
+    Operation::new("GET", &["configurations"], "list_configurations", READER, |call| {
+        Box::pin(list(call))
+    })
     .role(Role::Operator)
     .doc("List configurations", &[(200, List("Object"))])
     .query(&[("top", "Top")]),
@@ -40,8 +37,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         "POST",
         &["configurations/testQueries"],
         "test_configuration_queries",
-        Policy(READ, Path("configurations")),
-        |call| Box::pin(test(call.body)),
+        READER,
+        |call| Box::pin(test(call)),
     )
     .doc("Test a target condition and metrics", OBJECT)
     .body(Json("Object")),
@@ -50,30 +47,22 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["configurations/{}"],
         "get_configuration",
         Policy(READ, Resource::Configuration),
-        |call| Box::pin(get(call.id(), call.context)),
+        |call| Box::pin(get(call)),
     )
     .role(Role::Operator)
     .doc("Get a configuration", OBJECT),
-    Operation::new(
-        "PUT",
-        &["configurations/{}"],
-        "put_configuration",
-        Policy(WRITE, Resource::Configuration),
-        |call| Box::pin(put(call.id(), call.head, call.body, call.context)),
-    )
+    Operation::new("PUT", &["configurations/{}"], "put_configuration", WRITER, |call| {
+        Box::pin(put(call))
+    })
     .role(Role::Operator)
     .doc("Create or update a configuration", OBJECT)
     .body(Json("Object"))
     .conditional()
     .errors(&[409])
     .changes(Subject::Hub),
-    Operation::new(
-        "DELETE",
-        &["configurations/{}"],
-        "delete_configuration",
-        Policy(WRITE, Resource::Configuration),
-        |call| Box::pin(delete(call.id(), call.head, call.context)),
-    )
+    Operation::new("DELETE", &["configurations/{}"], "delete_configuration", WRITER, |call| {
+        Box::pin(delete(call))
+    })
     .role(Role::Operator)
     .doc("Delete a configuration", DONE)
     .conditional()
@@ -83,7 +72,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["devices/{}/applyConfigurationContent"],
         "apply_configuration_content",
         Policy(WRITE, Device("")),
-        |call| Box::pin(apply(call.id(), call.body, call.context)),
+        |call| Box::pin(apply(call)),
     )
     .doc("Apply configuration content to one device", DONE)
     .body(Json("Object"))
@@ -91,9 +80,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 ];
 
 /// `GET /configurations?top=N`: returns the first N configurations by id with their metrics, or all without N.
-async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let top = top(head.uri.query().unwrap_or_default())?;
-    let hub = &context.router;
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let top = top(call.head.uri.query().unwrap_or_default())?;
+    let hub = &call.context.router;
     let mut all = hub.call(ListConfigurations {}).await?;
     all.truncate(top);
     let counts = all.iter().cloned();
@@ -104,51 +93,46 @@ async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
 }
 
 /// `GET /configurations/{id}`.
-async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = ConfigurationId::new(id)?;
-    let hub = &context.router;
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = ConfigurationId::new(call.id())?;
+    let hub = &call.context.router;
     let configuration = hub.call(GetConfiguration { id }).await?;
     let results = hub.call(CountConfiguration { configuration: configuration.clone() }).await?;
     Ok(reply(&configuration, &results))
 }
 
 /// `PUT /configurations/{id}`. The response has no metrics yet.
-async fn put(
-    id: &str,
-    head: &Parts,
-    body: RequestBody<'_>,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
-    let id = ConfigurationId::new(id)?;
-    let condition = if_match(&head.headers)?;
-    let (text, _held) = read_json(body, CONFIGURATION_JSON_BYTES_MAX, context).await?;
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = ConfigurationId::new(call.id())?;
+    let condition = if_match(&call.head.headers)?;
+    let (text, _held) = read_json(call.body, CONFIGURATION_JSON_BYTES_MAX, call.context).await?;
     let request = ConfigurationRequest::parse(id, &text)?;
     let configuration =
-        context.router.call(PutConfiguration { request, if_match: condition }).await?;
+        call.context.router.call(PutConfiguration { request, if_match: condition }).await?;
     Ok(reply(&configuration, &MetricResults::default()))
 }
 
 /// `DELETE /configurations/{id}`.
-async fn delete(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = ConfigurationId::new(id)?;
-    let condition = if_match(&head.headers)?;
-    context.router.call(DeleteConfiguration { id, if_match: condition }).await?;
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = ConfigurationId::new(call.id())?;
+    let condition = if_match(&call.head.headers)?;
+    call.context.router.call(DeleteConfiguration { id, if_match: condition }).await?;
     Ok(no_content())
 }
 
 /// `POST /configurations/testQueries`: returns the errors of a target condition and metrics.
-async fn test(body: RequestBody<'_>) -> Result<Reply, HttpError> {
-    let text = body::read(body, CONFIGURATION_JSON_BYTES_MAX).await?;
+async fn test(call: Call<'_>) -> Result<Reply, HttpError> {
+    let text = body::read(call.body, CONFIGURATION_JSON_BYTES_MAX).await?;
     let trial = TestQueries::parse(&text)?;
     Ok(json_reply(&trial.run()))
 }
 
 /// `POST /devices/{id}/applyConfigurationContent`.
-async fn apply(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = DeviceId::new(id).map_err(ironhub_domain::HubError::from)?;
-    let (text, _held) = read_json(body, CONFIGURATION_JSON_BYTES_MAX, context).await?;
+async fn apply(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = DeviceId::new(call.id()).map_err(ironhub_domain::HubError::from)?;
+    let (text, _held) = read_json(call.body, CONFIGURATION_JSON_BYTES_MAX, call.context).await?;
     let content = DirectContent::parse(&text)?;
-    context.router.call(ApplyContent { device: id, content }).await?;
+    call.context.router.call(ApplyContent { device: id, content }).await?;
     Ok(no_content())
 }
 

@@ -11,7 +11,7 @@ use ironhub_domain::partition::ConsumerGroup;
 use super::request::{no_content, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, DONE, OBJECT, OWNER, Operation, Path, Policy, SERVICE, Subject,
+    Access, Call, DONE, OBJECT, OWNER, Operation, Path, Policy, SERVICE, Subject,
 };
 use crate::router::Router;
 
@@ -24,45 +24,24 @@ const ONE: &[&str] = &[
     "subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/eventHubEndpoints/{}/ConsumerGroups/{}",
 ];
 
+const READER: Access = Policy(SERVICE, Path("consumerGroups"));
+const WRITER: Access = Policy(OWNER, Path("consumerGroups"));
+
 /// The operations on consumer groups. Reading requires the permission to read events, and changes require all permissions.
 pub(crate) const OPERATIONS: &[Operation] = &[
-    Operation::new(
-        "GET",
-        LIST,
-        "list_consumer_groups",
-        Policy(SERVICE, Path("consumerGroups")),
-        |call| Box::pin(list(call)),
-    )
-    .role(Role::Owner)
-    .doc("List consumer groups", OBJECT),
-    Operation::new(
-        "GET",
-        ONE,
-        "get_consumer_group",
-        Policy(SERVICE, Path("consumerGroups")),
-        |call| Box::pin(get(call)),
-    )
-    .doc("Get a consumer group", OBJECT),
-    Operation::new(
-        "PUT",
-        ONE,
-        "put_consumer_group",
-        Policy(OWNER, Path("consumerGroups")),
-        |call| Box::pin(put(call)),
-    )
-    .role(Role::Owner)
-    .doc("Create a consumer group", OBJECT)
-    .changes(Subject::Hub),
-    Operation::new(
-        "DELETE",
-        ONE,
-        "delete_consumer_group",
-        Policy(OWNER, Path("consumerGroups")),
-        |call| Box::pin(delete(call)),
-    )
-    .role(Role::Owner)
-    .doc("Delete a consumer group and detach its receivers", DONE)
-    .changes(Subject::Hub),
+    Operation::new("GET", LIST, "list_consumer_groups", READER, |call| Box::pin(list(call)))
+        .role(Role::Owner)
+        .doc("List consumer groups", OBJECT),
+    Operation::new("GET", ONE, "get_consumer_group", READER, |call| Box::pin(get(call)))
+        .doc("Get a consumer group", OBJECT),
+    Operation::new("PUT", ONE, "put_consumer_group", WRITER, |call| Box::pin(put(call)))
+        .role(Role::Owner)
+        .doc("Create a consumer group", OBJECT)
+        .changes(Subject::Hub),
+    Operation::new("DELETE", ONE, "delete_consumer_group", WRITER, |call| Box::pin(delete(call)))
+        .role(Role::Owner)
+        .doc("Delete a consumer group and detach its receivers", DONE)
+        .changes(Subject::Hub),
 ];
 
 /// The path of the request, which is the id of the group or the start of the ids.

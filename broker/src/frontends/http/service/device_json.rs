@@ -12,8 +12,7 @@ use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest};
 use serde_json::{Value, json};
 
-use super::request::typed_reply;
-use super::routing::with_etag;
+use super::request::{typed_reply, with_etag};
 use crate::frontends::http::console::roles::hides_keys;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::router::request::DeviceView;

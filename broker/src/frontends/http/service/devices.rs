@@ -3,7 +3,6 @@
 //! Each request checks the id and the body, and then calls the registry. PUT creates a device, or updates it with
 //! `If-Match`. The registry checks for conflicts and stale ETags atomically with the change.
 
-use http::request::Parts;
 use ironhub_api::requests::registry::{DeleteDevice, GetDevice, ListDevices, PutDevice};
 use ironhub_client::percent;
 use ironhub_domain::HubError;
@@ -16,63 +15,54 @@ use ironhub_wire::query_string;
 
 use super::device_json::{self, identity_reply, redact, write};
 use super::request::{if_match, no_content, parameter, typed_reply};
-use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, DONE, Device, Json, KeysOf, List, Operation, Path, Policy, READ, Subject, WRITE,
+    Access, Call, DONE, Device, Json, KeysOf, List, Operation, Path, Policy, READ, Subject, WRITE,
 };
+
+const WRITER: Access = Policy(WRITE, Device(""));
 
 /// The operations on devices.
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["devices"], "list_devices", Policy(READ, Path("devices")), |call| {
-        Box::pin(list(call.head, call.context))
+        Box::pin(list(call))
     })
     .role(Role::Viewer)
     .returns(KeysOf::Device)
     .doc("List devices, sorted by id", &[(200, List("Device"))])
     .query(&[("top", "Top"), ("after", "Id"), ("prefix", "Id")]),
     Operation::new("GET", &["devices/{}"], "get_device", Policy(READ, Device("")), |call| {
-        Box::pin(get(call.id(), call.head, call.context))
+        Box::pin(get(call))
     })
     .role(Role::Viewer)
     .returns(KeysOf::Device)
     .doc("Get a device", &[(200, Json("Device"))]),
-    Operation::new("PUT", &["devices/{}"], "put_device", Policy(WRITE, Device("")), |call| {
-        Box::pin(put(call))
-    })
-    .role(Role::Owner)
-    .returns(KeysOf::Device)
-    .doc("Create a device, or update it with If-Match", &[(200, Json("Device"))])
-    .body(Json("Device"))
-    .conditional()
-    .errors(&[409])
-    .changes(Subject::Device),
-    Operation::new("DELETE", &["devices/{}"], "delete_device", Policy(WRITE, Device("")), |call| {
-        Box::pin(delete(call.id(), call.head, call.context))
+    Operation::new("PUT", &["devices/{}"], "put_device", WRITER, |call| Box::pin(put(call)))
+        .role(Role::Owner)
+        .returns(KeysOf::Device)
+        .doc("Create a device, or update it with If-Match", &[(200, Json("Device"))])
+        .body(Json("Device"))
+        .conditional()
+        .errors(&[409])
+        .changes(Subject::Device),
+    Operation::new("DELETE", &["devices/{}"], "delete_device", WRITER, |call| {
+        Box::pin(delete(call))
     })
     .role(Role::Owner)
     .doc("Delete a device with its modules and messages", DONE)
     .conditional()
     .changes(Subject::Device),
-    Operation::new(
-        "POST",
-        &["devices/{}/disable"],
-        "disable_device",
-        Policy(WRITE, Device("")),
-        |call| Box::pin(set_status(call, DeviceStatus::Disabled)),
-    )
+    Operation::new("POST", &["devices/{}/disable"], "disable_device", WRITER, |call| {
+        Box::pin(set_status(call, DeviceStatus::Disabled))
+    })
     .role(Role::Operator)
     .doc("Disable a device, and change nothing else", DONE)
     .query(&[("reason", "Text")])
     .changes(Subject::Device),
-    Operation::new(
-        "POST",
-        &["devices/{}/enable"],
-        "enable_device",
-        Policy(WRITE, Device("")),
-        |call| Box::pin(set_status(call, DeviceStatus::Enabled)),
-    )
+    Operation::new("POST", &["devices/{}/enable"], "enable_device", WRITER, |call| {
+        Box::pin(set_status(call, DeviceStatus::Enabled))
+    })
     .role(Role::Operator)
     .doc("Enable a device, and change nothing else", DONE)
     .changes(Subject::Device),
@@ -80,32 +70,32 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 /// `GET /devices?top=N&after=ID`: returns up to N devices; the default and maximum is 1000. Azure IoT Hub does not have
 /// `after`, which continues the list behind an id, and `prefix`, which selects the ids that start with it.
-async fn list(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let query = head.uri.query().unwrap_or_default();
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let query = call.head.uri.query().unwrap_or_default();
     let top = top(query)?;
     let after =
         query_string::find(query, "after").map(|id| percent::decode(id).unwrap_or_default());
     let after = after.as_deref().map(device_id).transpose()?;
-    let prefix = parameter(head, "prefix").as_deref().map(device_id).transpose()?;
+    let prefix = parameter(call.head, "prefix").as_deref().map(device_id).transpose()?;
     let mut devices = Vec::new();
     if let Some(prefix) = prefix.clone().filter(|_| after < prefix) {
-        match context.router.call(GetDevice { device: prefix }).await {
+        match call.context.router.call(GetDevice { device: prefix }).await {
             Err(HubError::DeviceNotFound(_)) => {}
             device => devices.push(device?),
         }
     }
-    devices
-        .extend(context.router.call(ListDevices { top, after: after.max(prefix.clone()) }).await?);
+    let after = after.max(prefix.clone());
+    devices.extend(call.context.router.call(ListDevices { top, after }).await?);
     let prefix = prefix.as_ref().map_or("", DeviceId::as_str);
     devices.retain(|device| device.identity.id.as_str().starts_with(prefix));
     devices.truncate(top);
-    typed_reply(&Vec::from_iter(devices.iter().map(|device| redact(write(device), head))))
+    typed_reply(&Vec::from_iter(devices.iter().map(|device| redact(write(device), call.head))))
 }
 
 /// `GET /devices/{id}`.
-async fn get(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let device = device_id(id)?;
-    identity_reply(write(&context.router.call(GetDevice { device }).await?), head, None)
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let device = device_id(call.id())?;
+    identity_reply(write(&call.context.router.call(GetDevice { device }).await?), call.head, None)
 }
 
 /// `PUT /devices/{id}`.
@@ -136,10 +126,10 @@ async fn set_status(call: Call<'_>, status: DeviceStatus) -> Result<Reply, HttpE
 }
 
 /// `DELETE /devices/{id}`.
-async fn delete(id: &str, head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let device = device_id(id)?;
-    let condition = if_match(&head.headers)?;
-    context.router.call(DeleteDevice { device, if_match: condition }).await?;
+async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
+    let device = device_id(call.id())?;
+    let condition = if_match(&call.head.headers)?;
+    call.context.router.call(DeleteDevice { device, if_match: condition }).await?;
     Ok(no_content())
 }
 

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::request::Parts;
-use http_body_util::Full;
 use hyper::StatusCode;
-use hyper::header::{ETAG, HeaderName, HeaderValue, LOCATION};
+use hyper::header::{HeaderName, HeaderValue, LOCATION};
 use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
@@ -16,7 +14,7 @@ use ironhub_domain::twin::digital;
 use ironhub_domain::{HubError, json};
 use ironhub_wire::query_string;
 
-use super::request::{if_match, json_reply, json_text, read_json};
+use super::request::{if_match, json_reply, json_text, read_json, with_etag};
 use super::twins::payload_text;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
@@ -64,29 +62,20 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     let twin = call.context.router.call(GetTwin { identity: identity.clone() }).await?;
     let model = twin.model_id.as_deref().unwrap_or_default();
-    let mut reply = json_reply(&digital::view(&identity.device, model, &twin.twin).into());
-    tag(&mut reply, &twin);
-    Ok(reply)
+    let reply = json_reply(&digital::view(&identity.device, model, &twin.twin).into());
+    Ok(with_etag(reply, &twin.twin.etag()))
 }
 
 async fn update(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     let (text, _held) = read_json(call.body, TWIN_JSON_BYTES_MAX, call.context).await?;
     let twin = patch(&identity, &text, if_match(&call.head.headers)?, call.context).await?;
-    let mut reply = Reply::new(Full::default());
+    let mut reply = with_etag(Reply::default(), &twin.twin.etag());
     *reply.status_mut() = StatusCode::ACCEPTED;
-    tag(&mut reply, &twin);
     if let Ok(place) = HeaderValue::from_str(call.head.uri.path()) {
         reply.headers_mut().insert(LOCATION, place);
     }
     Ok(reply)
-}
-
-async fn command(call: Call<'_>) -> Result<Reply, HttpError> {
-    let identity = call.identity()?;
-    let name = call.matched.ids[1..].join("*");
-    let text = body::read(call.body, METHOD_PAYLOAD_BYTES_MAX).await?;
-    invoke(&identity, name, text, call.head, call.context).await
 }
 
 async fn patch(
@@ -115,18 +104,15 @@ async fn patch(
 }
 
 /// The status of the device is in a header, and its response is the body.
-async fn invoke(
-    identity: &IdentityId,
-    name: String,
-    payload: Bytes,
-    head: &Parts,
-    context: &HttpContext,
-) -> Result<Reply, HttpError> {
+async fn command(request: Call<'_>) -> Result<Reply, HttpError> {
+    let identity = request.identity()?;
+    let name = request.matched.ids[1..].join("*");
+    let payload = body::read(request.body, METHOD_PAYLOAD_BYTES_MAX).await?;
     let payload = json::payload(&payload)
         .ok_or_else(|| HttpError::Json("the body is not valid JSON".into()))?;
     // The Node device SDK fails if the payload is empty.
     let payload = if payload.is_empty() { Bytes::from_static(b"null") } else { payload };
-    let query = head.uri.query().unwrap_or_default();
+    let query = request.head.uri.query().unwrap_or_default();
     let response = seconds(query, "responseTimeoutInSeconds")?;
     let call = MethodCall {
         name,
@@ -134,10 +120,9 @@ async fn invoke(
         response_timeout: response.unwrap_or(MethodCall::RESPONSE_TIMEOUT_DEFAULT),
         connect_timeout: seconds(query, "connectTimeoutInSeconds")?.unwrap_or_default(),
     };
-    let hub = &context.router;
+    let hub = &request.context.router;
     call.validate(hub.method_payload_bytes_max().min(METHOD_PAYLOAD_BYTES_MAX))?;
-    let invoke = InvokeMethod { identity: identity.clone(), call };
-    let answer = hub.call(invoke).await.map_err(HttpError::Method)?;
+    let answer = hub.call(InvokeMethod { identity, call }).await.map_err(HttpError::Method)?;
     // The response is the whole body, so plain text needs no quotes. Azure IoT Hub adds none.
     let payload = json::payload(&answer.payload).unwrap_or_else(|| answer.payload.clone());
     let mut reply = json_text(payload_text(&payload).into_owned());
@@ -155,10 +140,4 @@ fn seconds(query: &str, name: &str) -> Result<Option<Duration>, HubError> {
     let seconds = seconds
         .map_err(|_| HubError::InvalidArgument(format!("{name} must be a number of seconds")))?;
     Ok(seconds.map(Duration::from_secs))
-}
-
-fn tag(reply: &mut Reply, view: &TwinView) {
-    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", view.twin.etag())) {
-        reply.headers_mut().insert(ETAG, etag);
-    }
 }

@@ -1,6 +1,5 @@
 //! `/jobs/v2`: twin updates and direct methods on many devices (service-protocols.md 2.9).
 
-use http::request::Parts;
 use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use ironhub_api::requests::jobs::{CancelJob, CreateJob, GetJob, ListJobs};
@@ -12,11 +11,12 @@ use ironhub_wire::query_string;
 
 use super::queries::{CONTINUATION, ITEM_TYPE, page_rows};
 use super::request::{json_reply, read_json};
-use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Json, List, OBJECT, Operation, Path, Policy, RequestBody, Resource, SERVICE, Subject,
+    Access, Call, Json, List, OBJECT, Operation, Path, Policy, Resource, SERVICE, Subject,
 };
+
+const ACCESS: Access = Policy(SERVICE, Resource::Job);
 
 /// The operations on jobs. The first matching path counts, so `query` comes before ids.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -25,31 +25,23 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["jobs/v2/query"],
         "query_jobs",
         Policy(SERVICE, Path("jobs/v2")),
-        |call| Box::pin(query(call.head, call.context)),
+        |call| Box::pin(query(call)),
     )
     .role(Role::Operator)
     .doc("List jobs", &[(200, List("Object"))])
     .query(&[("jobType", "Text"), ("jobStatus", "Text")]),
-    Operation::new("PUT", &["jobs/v2/{}"], "put_job", Policy(SERVICE, Resource::Job), |call| {
-        Box::pin(put(call.id(), call.body, call.context))
+    Operation::new("PUT", &["jobs/v2/{}"], "put_job", ACCESS, |call| Box::pin(put(call)))
+        .role(Role::Operator)
+        .doc("Create a job: update twins or call a method on many devices", OBJECT)
+        .body(Json("Job"))
+        .errors(&[409])
+        .changes(Subject::Hub),
+    Operation::new("GET", &["jobs/v2/{}"], "get_job", ACCESS, |call| Box::pin(get(call)))
+        .role(Role::Operator)
+        .doc("Get a job", OBJECT),
+    Operation::new("POST", &["jobs/v2/{}/cancel"], "cancel_job", ACCESS, |call| {
+        Box::pin(cancel(call))
     })
-    .role(Role::Operator)
-    .doc("Create a job: update twins or call a method on many devices", OBJECT)
-    .body(Json("Job"))
-    .errors(&[409])
-    .changes(Subject::Hub),
-    Operation::new("GET", &["jobs/v2/{}"], "get_job", Policy(SERVICE, Resource::Job), |call| {
-        Box::pin(get(call.id(), call.context))
-    })
-    .role(Role::Operator)
-    .doc("Get a job", OBJECT),
-    Operation::new(
-        "POST",
-        &["jobs/v2/{}/cancel"],
-        "cancel_job",
-        Policy(SERVICE, Resource::Job),
-        |call| Box::pin(cancel(call.id(), call.context)),
-    )
     .role(Role::Operator)
     .doc("Cancel a job", OBJECT)
     .errors(&[409])
@@ -57,10 +49,10 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 ];
 
 /// `PUT /jobs/v2/{id}`.
-async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = JobId::new(id)?;
-    let (text, _held) = read_json(body, JOB_JSON_BYTES_MAX, context).await?;
-    let hub = &context.router;
+async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = JobId::new(call.id())?;
+    let (text, _held) = read_json(call.body, JOB_JSON_BYTES_MAX, call.context).await?;
+    let hub = &call.context.router;
     let request = JobRequest::parse(id, &text, hub.method_payload_bytes_max())?;
     let mut job = hub.call(CreateJob { request }).await?;
     if job.status == JobStatus::Scheduled {
@@ -71,24 +63,24 @@ async fn put(id: &str, body: RequestBody<'_>, context: &HttpContext) -> Result<R
 }
 
 /// `GET /jobs/v2/{id}`.
-async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = JobId::new(id)?;
-    Ok(json_reply(&context.router.call(GetJob { id }).await?.json()))
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = JobId::new(call.id())?;
+    Ok(json_reply(&call.context.router.call(GetJob { id }).await?.json()))
 }
 
 /// `POST /jobs/v2/{id}/cancel`.
-async fn cancel(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    let id = JobId::new(id)?;
-    Ok(json_reply(&context.router.call(CancelJob { id }).await?.json()))
+async fn cancel(call: Call<'_>) -> Result<Reply, HttpError> {
+    let id = JobId::new(call.id())?;
+    Ok(json_reply(&call.context.router.call(CancelJob { id }).await?.json()))
 }
 
 /// `GET /jobs/v2/query?jobType=&jobStatus=`: returns jobs in pages, the newest first. The continuation token contains
 /// the position of the last job, so that pages neither repeat nor omit jobs.
-async fn query(head: &Parts, context: &HttpContext) -> Result<Reply, HttpError> {
-    let Filter { job_type, status } = Filter::read(head.uri.query().unwrap_or_default())?;
-    let max = page_rows(&head.headers)?;
-    let after = continuation(&head.headers)?;
-    let mut jobs = context.router.call(ListJobs { job_type, status }).await?;
+async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
+    let Filter { job_type, status } = Filter::read(call.head.uri.query().unwrap_or_default())?;
+    let max = page_rows(&call.head.headers)?;
+    let after = continuation(&call.head.headers)?;
+    let mut jobs = call.context.router.call(ListJobs { job_type, status }).await?;
     jobs.sort_by_key(place);
     let from = after.map_or(0, |after| jobs.partition_point(|job| place(job) <= after));
     let rest = &jobs[from..];

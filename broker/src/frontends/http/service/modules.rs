@@ -15,8 +15,10 @@ use crate::frontends::http::access::{Identified, Sender};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Call, DONE, Device, Json, KeysOf, List, Operation, PolicyOrDevice, READ, Subject, WRITE,
+    Access, Call, DONE, Device, Json, KeysOf, List, Operation, PolicyOrDevice, READ, Subject, WRITE,
 };
+
+const WRITER: Access = PolicyOrDevice(WRITE, Device(""));
 
 /// The operations on modules.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -38,13 +40,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |call| Box::pin(get(call)),
     )
     .doc("Get a module", &[(200, Json("Module"))]),
-    Operation::new(
-        "PUT",
-        &["devices/{}/modules/{}"],
-        "put_module",
-        PolicyOrDevice(WRITE, Device("")),
-        |call| Box::pin(put(call)),
-    )
+    Operation::new("PUT", &["devices/{}/modules/{}"], "put_module", WRITER, |call| {
+        Box::pin(put(call))
+    })
     .role(Role::Owner)
     .returns(KeysOf::Device)
     .doc("Create a module, or update it with If-Match", &[(200, Json("Module"))])
@@ -52,13 +50,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .conditional()
     .errors(&[409])
     .changes(Subject::Device),
-    Operation::new(
-        "DELETE",
-        &["devices/{}/modules/{}"],
-        "delete_module",
-        PolicyOrDevice(WRITE, Device("")),
-        |call| Box::pin(delete(call)),
-    )
+    Operation::new("DELETE", &["devices/{}/modules/{}"], "delete_module", WRITER, |call| {
+        Box::pin(delete(call))
+    })
     .role(Role::Owner)
     .doc("Delete a module with its messages", DONE)
     .conditional()

@@ -6,7 +6,6 @@
 //! ```
 
 use http::request::Parts;
-use hyper::StatusCode;
 use ironhub_api::replies::management::{PolicyResource, ResourceList};
 use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
 use ironhub_domain::HubError;
@@ -15,7 +14,7 @@ use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::PolicyKey;
 
-use super::request::{no_content, typed_reply};
+use super::request::{created_if, no_content, typed_reply};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::console::roles::{Visit, hides_keys};
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -101,11 +100,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
         return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
     }
     let (policy, is_new) = hub.call(PutPolicy { policy }).await?;
-    let mut reply = typed_reply(&write(&policy, call.head))?;
-    if is_new {
-        *reply.status_mut() = StatusCode::CREATED;
-    }
-    Ok(reply)
+    Ok(created_if(is_new, typed_reply(&write(&policy, call.head))?))
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {

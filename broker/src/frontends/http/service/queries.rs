@@ -1,8 +1,7 @@
 //! `POST /devices/query` and `/statistics`: queries and device counts (service-protocols.md 2.7, 2.12).
 
-use http_body_util::Full;
 use hyper::HeaderMap;
-use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use hyper::header::{HeaderName, HeaderValue};
 use ironhub_api::requests::registry::{CountRegistry, RunQuery};
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
@@ -10,12 +9,11 @@ use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
 use serde_json::{Value, json};
 
-use super::request::json_reply;
+use super::request::{json_reply, json_text};
 use super::twin_json;
-use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, BodyError, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::client_watch::Client;
-use crate::frontends::http::errors::{HttpError, JSON, Reply};
+use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, Json, List, OBJECT, Operation, Path, Policy, READ, SERVICE,
 };
@@ -46,7 +44,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["statistics/devices"],
         "device_statistics",
         Policy(READ, Path("statistics/devices")),
-        |call| Box::pin(devices(call.context)),
+        |call| Box::pin(devices(call)),
     )
     .role(Role::Viewer)
     .doc("Get the number of devices", OBJECT),
@@ -55,7 +53,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         &["statistics/service"],
         "service_statistics",
         Policy(SERVICE, Path("statistics/service")),
-        |call| Box::pin(service(call.context)),
+        |call| Box::pin(service(call)),
     )
     .doc("Get the number of connected devices", OBJECT),
 ];
@@ -79,8 +77,8 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 /// `GET /statistics/devices`.
-async fn devices(context: &HttpContext) -> Result<Reply, HttpError> {
-    let counts = context.router.call(CountRegistry {}).await?;
+async fn devices(call: Call<'_>) -> Result<Reply, HttpError> {
+    let counts = call.context.router.call(CountRegistry {}).await?;
     Ok(json_reply(&json!({
         "totalDeviceCount": counts.devices,
         "enabledDeviceCount": counts.devices.saturating_sub(counts.disabled),
@@ -89,8 +87,8 @@ async fn devices(context: &HttpContext) -> Result<Reply, HttpError> {
 }
 
 /// `GET /statistics/service`.
-async fn service(context: &HttpContext) -> Result<Reply, HttpError> {
-    let counts = context.router.call(CountRegistry {}).await?;
+async fn service(call: Call<'_>) -> Result<Reply, HttpError> {
+    let counts = call.context.router.call(CountRegistry {}).await?;
     Ok(json_reply(&json!({"connectedDeviceCount": counts.connected})))
 }
 
@@ -139,9 +137,8 @@ pub(super) fn reply(page: QueryPage) -> Reply {
         text.push_str(&row.to_string());
     }
     text.push(']');
-    let mut reply = Reply::new(Full::new(text.into()));
+    let mut reply = json_text(text);
     let headers = reply.headers_mut();
-    headers.insert(CONTENT_TYPE, JSON);
     headers.extend(HeaderValue::from_str(&page.item_type).ok().map(|name| (ITEM_TYPE, name)));
     if let Some(token) = page.continuation.and_then(|token| HeaderValue::try_from(token).ok()) {
         headers.insert(CONTINUATION, token);

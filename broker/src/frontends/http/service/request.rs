@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, IF_MATCH};
+use hyper::header::{CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH};
 use hyper::{HeaderMap, StatusCode};
 use ironhub_domain::HubError;
 use ironhub_domain::json::memory;
@@ -64,8 +64,29 @@ pub(crate) fn typed_reply(body: &impl serde::Serialize) -> Result<Reply, HttpErr
 
 /// A response with status 200 and a body that is already JSON.
 pub(crate) fn json_text(body: String) -> Reply {
+    content_reply(JSON, body)
+}
+
+/// A response with status 200 and a body of this type.
+pub(crate) fn content_reply(content_type: HeaderValue, body: impl Into<Bytes>) -> Reply {
     let mut reply = Reply::new(Full::new(body.into()));
-    reply.headers_mut().insert(CONTENT_TYPE, JSON);
+    reply.headers_mut().insert(CONTENT_TYPE, content_type);
+    reply
+}
+
+/// Sets the status 201 if the resource is new.
+pub(crate) fn created_if(is_new: bool, mut reply: Reply) -> Reply {
+    if is_new {
+        *reply.status_mut() = StatusCode::CREATED;
+    }
+    reply
+}
+
+/// Adds an ETag, unless it is empty like that of the initial routing document.
+pub(crate) fn with_etag(mut reply: Reply, etag: &str) -> Reply {
+    if let (false, Ok(value)) = (etag.is_empty(), HeaderValue::from_str(&format!("\"{etag}\""))) {
+        reply.headers_mut().insert(ETAG, value);
+    }
     reply
 }
 

@@ -12,7 +12,7 @@ use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Access, DONE, Json, List, OBJECT, Operation, Path, READ_WRITE, RequestBody, Subject,
+    Access, Call, DONE, Json, List, OBJECT, Operation, Path, READ_WRITE, Subject,
 };
 
 /// Imports and exports contain the keys of all devices (service-protocols.md 1.1).
@@ -21,30 +21,28 @@ const ACCESS: Access = Access::Policy(READ_WRITE, Path("jobs"));
 /// The operations on import and export jobs.
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("POST", &["jobs/create"], "create_transfer", ACCESS, |call| {
-        Box::pin(create(call.body, call.context))
+        Box::pin(create(call))
     })
     .doc("Create an import or export job", OBJECT)
     .body(Json("Transfer"))
     .changes(Subject::Hub),
-    Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |call| Box::pin(list(call.context)))
+    Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |call| Box::pin(list(call)))
         .doc("List import and export jobs", &[(200, List("Object"))]),
-    Operation::new("GET", &["jobs/{}"], "get_transfer", ACCESS, |call| {
-        Box::pin(get(call.id(), call.context))
-    })
-    .doc("Get an import or export job", OBJECT),
+    Operation::new("GET", &["jobs/{}"], "get_transfer", ACCESS, |call| Box::pin(get(call)))
+        .doc("Get an import or export job", OBJECT),
     Operation::new("DELETE", &["jobs/{}"], "cancel_transfer", ACCESS, |call| {
-        Box::pin(cancel(call.id(), call.context))
+        Box::pin(cancel(call))
     })
     .doc("Cancel an import or export job", DONE)
     .changes(Subject::Hub),
 ];
 
 /// `POST /jobs/create`: returns 200 with the job, which starts automatically.
-async fn create(body: RequestBody<'_>, context: &HttpContext) -> Result<Reply, HttpError> {
-    let text = body::read(body, JSON_BODY_BYTES_MAX).await?;
+async fn create(call: Call<'_>) -> Result<Reply, HttpError> {
+    let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let request = TransferRequest::parse(&text)?;
-    check_containers(&request, context)?;
-    let job = context.router.call(CreateTransfer { request }).await?;
+    check_containers(&request, call.context)?;
+    let job = call.context.router.call(CreateTransfer { request }).await?;
     Ok(json_reply(&job.json()))
 }
 
@@ -68,18 +66,19 @@ fn check_containers(request: &TransferRequest, context: &HttpContext) -> Result<
 }
 
 /// `GET /jobs`.
-async fn list(context: &HttpContext) -> Result<Reply, HttpError> {
-    let jobs = context.router.call(ListTransfers {}).await?;
+async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
+    let jobs = call.context.router.call(ListTransfers {}).await?;
     Ok(json_reply(&Value::Array(jobs.iter().map(TransferJob::json).collect())))
 }
 
 /// `GET /jobs/{id}`.
-async fn get(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    Ok(json_reply(&context.router.call(GetTransfer { id: id.to_owned() }).await?.json()))
+async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
+    let job = call.context.router.call(GetTransfer { id: call.id().to_owned() }).await?;
+    Ok(json_reply(&job.json()))
 }
 
 /// `DELETE /jobs/{id}`: cancels a job. Imported devices stay, and a partial export is discarded.
-async fn cancel(id: &str, context: &HttpContext) -> Result<Reply, HttpError> {
-    context.router.call(CancelTransfer { id: id.to_owned() }).await?;
+async fn cancel(call: Call<'_>) -> Result<Reply, HttpError> {
+    call.context.router.call(CancelTransfer { id: call.id().to_owned() }).await?;
     Ok(no_content())
 }

@@ -3,16 +3,15 @@
 
 use std::borrow::Cow;
 
-use hyper::header::{ETAG, HeaderValue};
 use ironhub_api::requests::twins::{GetTwin, InvokeMethod, UpdateTwin};
 use ironhub_domain::console::Role;
-use ironhub_domain::json;
 use ironhub_domain::limits::{METHOD_PAYLOAD_BYTES_MAX, TWIN_JSON_BYTES_MAX};
 use ironhub_domain::method::MethodCall;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::TwinUpdate;
+use ironhub_domain::{HubError, json};
 
-use super::request::{if_match, json_reply, json_text, read_json};
+use super::request::{if_match, json_reply, json_text, read_json, with_etag};
 use super::twin_json;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -36,7 +35,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .role(Role::Operator)
         .doc("Get a twin", &[(200, Json("Twin"))]),
     Operation::new("PATCH", ONE, "patch_twin", ACCESS, |call| {
-        Box::pin(change(Change::Patch, call))
+        Box::pin(change(TwinUpdate::parse_patch, call))
     })
     .role(Role::Operator)
     .doc("Update tags and desired properties", &[(200, Json("Twin"))])
@@ -44,7 +43,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .conditional()
     .changes(Subject::Device),
     Operation::new("PUT", ONE, "replace_twin", ACCESS, |call| {
-        Box::pin(change(Change::Replace, call))
+        Box::pin(change(TwinUpdate::parse_replace, call))
     })
     .role(Role::Operator)
     .doc("Replace tags or desired properties", &[(200, Json("Twin"))])
@@ -60,31 +59,22 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .changes(Subject::Device),
 ];
 
-/// Kind of the update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Change {
-    /// `PATCH`: JSON merge patch.
-    Patch,
-    /// `PUT`: replaces the sections that the body contains.
-    Replace,
-}
-
 /// `GET /twins/…`.
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     Ok(reply(&call.context.router.call(GetTwin { identity }).await?))
 }
 
-/// `PATCH` and `PUT /twins/…`. Without `If-Match`, the ETag is ignored.
-async fn change(how: Change, call: Call<'_>) -> Result<Reply, HttpError> {
+/// `PATCH` (a JSON merge patch) and `PUT` (replaces the sections that the body contains) on `/twins/…`. Without
+/// `If-Match`, the ETag is ignored.
+async fn change(
+    parse: fn(&[u8]) -> Result<TwinUpdate, HubError>,
+    call: Call<'_>,
+) -> Result<Reply, HttpError> {
     let identity = call.identity()?;
     let condition = if_match(&call.head.headers)?.unwrap_or(IfMatch::Any);
     let (text, _held) = read_json(call.body, TWIN_JSON_BYTES_MAX, call.context).await?;
-    let update = match how {
-        Change::Patch => TwinUpdate::parse_patch(&text)?,
-        Change::Replace => TwinUpdate::parse_replace(&text)?,
-    };
-    let update = UpdateTwin { identity, update, if_match: condition };
+    let update = UpdateTwin { identity, update: parse(&text)?, if_match: condition };
     Ok(reply(&call.context.router.call(update).await?))
 }
 
@@ -106,11 +96,7 @@ pub(super) fn payload_text(payload: &[u8]) -> Cow<'_, str> {
 }
 
 fn reply(view: &TwinView) -> Reply {
-    let mut reply = json_reply(&twin_json::write(view));
-    if let Ok(etag) = HeaderValue::from_str(&format!("\"{}\"", view.twin.etag())) {
-        reply.headers_mut().insert(ETAG, etag);
-    }
-    reply
+    with_etag(json_reply(&twin_json::write(view)), &view.twin.etag())
 }
 
 #[cfg(test)]
