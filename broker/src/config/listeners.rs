@@ -83,32 +83,18 @@ pub struct ListenAddresses {
 impl ListenAddresses {
     pub(super) fn merge(args: ListenArgs, file: ListenFile) -> Result<Self, ConfigError> {
         Ok(Self {
-            mqtt: parse(
-                "listen.mqtt",
-                args.mqtt_listen.or(file.mqtt).as_deref().unwrap_or("127.0.0.1:1883"),
-            )?,
-            mqtts: parse(
-                "listen.mqtts",
-                args.mqtts_listen.or(file.mqtts).as_deref().unwrap_or("0.0.0.0:8883"),
-            )?,
-            amqps: parse(
-                "listen.amqps",
-                args.amqps_listen.or(file.amqps).as_deref().unwrap_or("0.0.0.0:5671"),
-            )?,
-            https: parse(
-                "listen.https",
-                args.https_listen.or(file.https).as_deref().unwrap_or("0.0.0.0:443"),
-            )?,
-            gateway: parse(
-                "listen.gateway",
-                args.gateway_listen.or(file.gateway).as_deref().unwrap_or("off"),
-            )?,
-            admin: parse(
-                "listen.admin",
-                args.admin_listen.or(file.admin).as_deref().unwrap_or("127.0.0.1:9600"),
-            )?,
+            mqtt: parse_or("listen.mqtt", args.mqtt_listen.or(file.mqtt), "127.0.0.1:1883")?,
+            mqtts: parse_or("listen.mqtts", args.mqtts_listen.or(file.mqtts), "0.0.0.0:8883")?,
+            amqps: parse_or("listen.amqps", args.amqps_listen.or(file.amqps), "0.0.0.0:5671")?,
+            https: parse_or("listen.https", args.https_listen.or(file.https), "0.0.0.0:443")?,
+            gateway: parse_or("listen.gateway", args.gateway_listen.or(file.gateway), "off")?,
+            admin: parse_or("listen.admin", args.admin_listen.or(file.admin), "127.0.0.1:9600")?,
         })
     }
+}
+
+fn parse_or(key: &str, given: Option<String>, default: &str) -> Result<ListenAddr, ConfigError> {
+    parse(key, given.as_deref().unwrap_or(default))
 }
 
 pub(super) fn parse(key: &str, text: &str) -> Result<ListenAddr, ConfigError> {

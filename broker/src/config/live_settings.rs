@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 /// The current settings of the hub. All clones show the same settings, so a change is in force everywhere at once.
 /// Reading takes a few nanoseconds.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct LiveSettings {
     current: Arc<ArcSwap<HubSettings>>,
     changes: watch::Sender<()>,
@@ -41,11 +41,5 @@ impl LiveSettings {
             self.current.store(Arc::new(settings));
             self.changes.send_replace(());
         }
-    }
-}
-
-impl Default for LiveSettings {
-    fn default() -> Self {
-        Self::new(HubSettings::default())
     }
 }

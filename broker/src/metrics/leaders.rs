@@ -5,6 +5,8 @@ use std::sync::LazyLock;
 use ironhub_cluster::placement::MoveReason;
 use metrics::{Counter, Unit, counter, describe_counter};
 
+use crate::net::metrics::start;
+
 const RESUMED: &str = "ironhub.sessions.resumed.total";
 const MOVES: &str = "ironhub.leader.moves.total";
 const LINK_BYTES: &str = "ironhub.link.bytes.total";
@@ -13,12 +15,8 @@ pub(super) fn describe() {
     describe_counter!(RESUMED, Unit::Count, "sessions that had to attach to a leader again");
     describe_counter!(MOVES, Unit::Count, "transfers of leaderships that this node has planned");
     describe_counter!(LINK_BYTES, Unit::Bytes, "requests and replies between nodes");
-    for outcome in ["resumed", "closed", "timeout"] {
-        counter!(RESUMED, "outcome" => outcome).increment(0);
-    }
-    for reason in ["unfit", "unreachable", "operator", "balance"] {
-        counter!(MOVES, "reason" => reason).increment(0);
-    }
+    start(RESUMED, "outcome", &["resumed", "closed", "timeout"]);
+    start(MOVES, "reason", &["unfit", "unreachable", "operator", "balance"]);
     count_sent(0);
     count_received(0);
 }
