@@ -18,8 +18,37 @@ mod tests;
 pub(super) mod twins;
 
 use crate::HubError;
+use crate::error::invalid;
 use crate::partition::outcome::Outcome;
+use crate::partition::records::Records;
 
-fn refuse(why: String) -> Outcome {
-    Outcome::Refused(HubError::InvalidArgument(why))
+/// The reason why a rule has stopped.
+pub(super) enum ApplyError<E> {
+    /// The command is refused, and the partition continues.
+    Refused(HubError),
+    /// The records cannot be read, which stops the partition.
+    Storage(E),
+}
+
+pub(super) type ApplyResult<R, T = Outcome> = Result<T, ApplyError<<R as Records>::Error>>;
+
+impl<E> From<E> for ApplyError<E> {
+    fn from(error: E) -> Self {
+        Self::Storage(error)
+    }
+}
+
+/// Separates a refusal, which the caller handles, from an error of the records.
+pub(super) fn catch_refusal<T, E>(
+    result: Result<T, ApplyError<E>>,
+) -> Result<Result<T, HubError>, E> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(ApplyError::Refused(refusal)) => Ok(Err(refusal)),
+        Err(ApplyError::Storage(error)) => Err(error),
+    }
+}
+
+fn refuse<T, E>(why: String) -> Result<T, ApplyError<E>> {
+    Err(ApplyError::Refused(invalid(why)))
 }

@@ -8,8 +8,8 @@ use crate::document::{Document, DocumentKind};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::notice::NoticeKind;
 use crate::partition::apply::{
-    authorities, c2d, devices, documents, hub, indexes, jobs, modules, policies, presence,
-    put_with_twin, session_upload, streams, twins,
+    ApplyResult, authorities, c2d, catch_refusal, devices, documents, hub, indexes, jobs, modules,
+    policies, presence, put_with_twin, session_upload, streams, twins,
 };
 use crate::partition::event_log::{Stream, TrimMark};
 use crate::partition::hub::{ConsumerGroup, HubInfo};
@@ -195,9 +195,13 @@ pub enum Command {
 
 /// Applies a command. Deterministic: depends only on its arguments. An error means that the records cannot be read. If
 /// a rule refuses the command, that is an outcome.
-pub fn apply<R: Records + ?Sized>(command: Command, records: &mut R) -> Result<Outcome, R::Error> {
+pub fn apply<R: Records>(command: Command, records: &mut R) -> Result<Outcome, R::Error> {
+    Ok(catch_refusal(dispatch(command, records))?.unwrap_or_else(Outcome::Refused))
+}
+
+fn dispatch<R: Records>(command: Command, records: &mut R) -> ApplyResult<R> {
     match command {
-        Command::PutDevice(put) => devices::put(&put, records),
+        Command::PutDevice(put) => devices::put(&put, records).map(Outcome::Device),
         Command::PutWithTwin(put) => put_with_twin::put(*put, records),
         Command::DeleteDevice { id, precondition } => devices::delete(&id, &precondition, records),
         Command::TrimEvents(position) => Ok(streams::trim(position, records)),
@@ -230,7 +234,7 @@ pub fn apply<R: Records + ?Sized>(command: Command, records: &mut R) -> Result<O
         Command::DeleteAuthority { name, precondition } => {
             authorities::delete(&name, &precondition, records)
         }
-        Command::PutModule(put) => modules::put(&put, records),
+        Command::PutModule(put) => modules::put(&put, records).map(Outcome::Module),
         Command::DeleteModule { device, module, precondition } => {
             modules::delete(&device, &module, &precondition, records)
         }

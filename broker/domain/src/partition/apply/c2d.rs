@@ -1,5 +1,7 @@
 //! Queues of cloud-to-device messages, and feedback.
 
+use super::ApplyError::Refused;
+use super::{ApplyResult, catch_refusal};
 use crate::HubError;
 use crate::c2d::{Delivery, Holder, LockToken, Queue, RemovedMessage, Settlement, check_expiry};
 use crate::device::DeviceIdentity;
@@ -13,68 +15,58 @@ use crate::registry::module_name;
 use crate::time::{HubTime, UnixMs};
 
 /// The device of an identity, or an error if the device or module does not exist.
-pub(super) fn owner<R: Records + ?Sized>(
+pub(super) fn owner<R: Records>(
     identity: &IdentityId,
     records: &R,
-) -> Result<Result<DeviceIdentity, HubError>, R::Error> {
+) -> ApplyResult<R, DeviceIdentity> {
     let Some(device) = records.device(&identity.device)? else {
-        return Ok(Err(HubError::DeviceNotFound(identity.device.to_string())));
+        return Err(Refused(HubError::DeviceNotFound(identity.device.to_string())));
     };
     if let Some(module) = &identity.module
         && records.module(&identity.device, module)?.is_none()
     {
-        return Ok(Err(HubError::ModuleNotFound(module_name(&identity.device, module))));
+        return Err(Refused(HubError::ModuleNotFound(module_name(&identity.device, module))));
     }
-    Ok(Ok(device))
+    Ok(device)
 }
 
 /// Like [`owner`], but also refuses disabled devices. For requests of devices.
-pub(super) fn enabled_owner<R: Records + ?Sized>(
+pub(super) fn enabled_owner<R: Records>(
     identity: &IdentityId,
     records: &R,
-) -> Result<Result<DeviceIdentity, HubError>, R::Error> {
-    Ok(owner(identity, records)?.and_then(|device| {
-        let enabled = device.is_enabled();
-        enabled.then_some(device).ok_or(HubError::DeviceDisabled(identity.device.to_string()))
-    }))
+) -> ApplyResult<R, DeviceIdentity> {
+    let device = owner(identity, records)?;
+    if !device.is_enabled() {
+        return Err(Refused(HubError::DeviceDisabled(identity.device.to_string())));
+    }
+    Ok(device)
 }
 
 /// Messages for disabled devices are queued, too.
-pub(in crate::partition) fn enqueue<R: Records + ?Sized>(
+pub(in crate::partition) fn enqueue<R: Records>(
     enqueue: &EnqueueC2d,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let EnqueueC2d { identity, message, expires, now } = enqueue;
-    let device = match owner(identity, records)? {
-        Ok(device) => device,
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
+    let device = owner(identity, records)?;
     let mut queue = records.c2d_queue(identity)?.unwrap_or_default();
-    let accepted = message
-        .validate()
-        .and_then(|()| check_expiry(*expires, now.clock))
-        .and_then(|()| queue.enqueue(message, *expires, *now));
-    let (sequence, ended) = match accepted {
-        Ok(accepted) => accepted,
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
+    message.validate().map_err(Refused)?;
+    check_expiry(*expires, now.clock).map_err(Refused)?;
+    let (sequence, ended) = queue.enqueue(message, *expires, *now).map_err(Refused)?;
     records.put_c2d_message(identity, sequence, message);
     store(identity, &device, &queue, ended, now.clock, records)?;
     Ok(Outcome::Enqueued(sequence))
 }
 
-pub(in crate::partition) fn lock<R: Records + ?Sized>(
+pub(in crate::partition) fn lock<R: Records>(
     identity: &IdentityId,
     tokens: &[LockToken],
     skip: &[u64],
     holder: Holder,
     now: HubTime,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
-    let device = match enabled_owner(identity, records)? {
-        Ok(device) => device,
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
+) -> ApplyResult<R> {
+    let device = enabled_owner(identity, records)?;
     let before = records.c2d_queue(identity)?.unwrap_or_default();
     let mut queue = before.clone();
     let (locked, ended) = queue.lock(tokens, skip, holder, now);
@@ -84,7 +76,7 @@ pub(in crate::partition) fn lock<R: Records + ?Sized>(
             (entry.lock, records.c2d_message(identity, entry.sequence)?)
         else {
             let lost = format!("message {} of {identity} is missing in the store", entry.sequence);
-            return Ok(Outcome::Refused(HubError::Internal(lost)));
+            return Err(Refused(HubError::Internal(lost)));
         };
         deliveries.push(Delivery {
             sequence: entry.sequence,
@@ -103,37 +95,31 @@ pub(in crate::partition) fn lock<R: Records + ?Sized>(
     Ok(Outcome::Locked(deliveries))
 }
 
-pub(in crate::partition) fn settle<R: Records + ?Sized>(
+pub(in crate::partition) fn settle<R: Records>(
     identity: &IdentityId,
     token: LockToken,
     settlement: Settlement,
     deliveries_max: u32,
     now: HubTime,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
-    let device = match enabled_owner(identity, records)? {
-        Ok(device) => device,
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
+) -> ApplyResult<R> {
+    let device = enabled_owner(identity, records)?;
     let mut queue = records.c2d_queue(identity)?.unwrap_or_default();
-    match queue.settle(token, settlement, deliveries_max, now) {
-        Ok(ended) => {
-            store(identity, &device, &queue, ended.into_iter().collect(), now.clock, records)?;
-            Ok(Outcome::Affected(1))
-        }
-        Err(refusal) => Ok(Outcome::Refused(refusal)),
-    }
+    let ended = queue.settle(token, settlement, deliveries_max, now).map_err(Refused)?;
+    store(identity, &device, &queue, ended.into_iter().collect(), now.clock, records)?;
+    Ok(Outcome::Affected(1))
 }
 
 /// Changes a queue. `change` returns the number of messages that stay in the queue, and the removed ones.
-pub(in crate::partition) fn update_queue<R: Records + ?Sized>(
+pub(in crate::partition) fn update_queue<R: Records>(
     identity: &IdentityId,
     now: UnixMs,
     records: &mut R,
     change: impl FnOnce(&mut Queue) -> (u32, Vec<RemovedMessage>),
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     // If a queue exists, the device does, too: deleting a device deletes its queue.
-    let (Some(mut queue), Ok(device)) = (records.c2d_queue(identity)?, owner(identity, records)?)
+    let (Some(mut queue), Ok(device)) =
+        (records.c2d_queue(identity)?, catch_refusal(owner(identity, records))?)
     else {
         return Ok(Outcome::Affected(0));
     };
@@ -145,7 +131,7 @@ pub(in crate::partition) fn update_queue<R: Records + ?Sized>(
     Ok(Outcome::Affected(affected))
 }
 
-fn store<R: Records + ?Sized>(
+fn store<R: Records>(
     identity: &IdentityId,
     device: &DeviceIdentity,
     queue: &Queue,

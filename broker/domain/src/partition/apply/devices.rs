@@ -1,5 +1,8 @@
 //! Creates, updates and deletes devices.
 
+use super::ApplyError::Refused;
+use super::ApplyResult;
+use crate::device::DeviceIdentity;
 use crate::edge::runtime_modules;
 use crate::ids::DeviceId;
 use crate::partition::apply::modules;
@@ -7,39 +10,30 @@ use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 use crate::registry::{self, IfMatch, PutDevice};
 
-pub(in crate::partition) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records>(
     put: &PutDevice,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R, Box<DeviceIdentity>> {
     let existing = records.device(&put.request.id)?;
-    let device = match registry::put(existing.as_ref(), put) {
-        Ok(device) => device,
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
+    let device = registry::put(existing.as_ref(), put).map_err(Refused)?;
     if device.iot_edge {
         let becomes_edge = !existing.is_some_and(|existing| existing.iot_edge);
         let modules = records.modules(&device.id)?;
-        match runtime_modules(&device, &modules, becomes_edge, &put.fresh) {
-            Ok(created) => created.iter().for_each(|module| records.put_module(module)),
-            Err(refusal) => return Ok(Outcome::Refused(refusal)),
-        }
+        let created = runtime_modules(&device, &modules, becomes_edge, &put.fresh);
+        created.map_err(Refused)?.iter().for_each(|module| records.put_module(module));
     }
     records.put_device(&device)?;
-    Ok(Outcome::Device(Box::new(device)))
+    Ok(Box::new(device))
 }
 
-pub(in crate::partition) fn delete<R: Records + ?Sized>(
+pub(in crate::partition) fn delete<R: Records>(
     id: &DeviceId,
     precondition: &IfMatch,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let existing = records.device(id)?;
-    Ok(match registry::delete(existing.as_ref(), id, precondition) {
-        Ok(()) => {
-            records.delete_device(id)?;
-            modules::delete_device_records(id, records)?;
-            Outcome::Deleted
-        }
-        Err(refusal) => Outcome::Refused(refusal),
-    })
+    registry::delete(existing.as_ref(), id, precondition).map_err(Refused)?;
+    records.delete_device(id)?;
+    modules::delete_device_records(id, records)?;
+    Ok(Outcome::Deleted)
 }

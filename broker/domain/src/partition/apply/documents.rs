@@ -2,60 +2,49 @@
 
 use std::collections::BTreeSet;
 
-use crate::HubError;
+use super::ApplyError::Refused;
+use super::{ApplyResult, refuse};
 use crate::document::{Document, DocumentKind, check_delete, check_put};
+use crate::error::check_size;
 use crate::limits::{DOCUMENT_BYTES_MAX, DOCUMENT_ID_CHARS_MAX};
 use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 use crate::registry::{IfMatch, PutMode};
 
-pub(in crate::partition) fn put<R: Records + ?Sized>(
+pub(in crate::partition) fn put<R: Records>(
     kind: DocumentKind,
     document: Document,
     mode: &PutMode,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let chars = document.id.chars().count();
     if chars == 0 || chars > DOCUMENT_ID_CHARS_MAX || document.id.contains('\0') {
-        let why = format!("a document id must have 1 to {DOCUMENT_ID_CHARS_MAX} characters");
-        return Ok(Outcome::Refused(HubError::InvalidArgument(why)));
+        return refuse(format!("a document id must have 1 to {DOCUMENT_ID_CHARS_MAX} characters"));
     }
-    if document.body.len() > DOCUMENT_BYTES_MAX {
-        let size = document.body.len();
-        let max = DOCUMENT_BYTES_MAX;
-        return Ok(Outcome::Refused(HubError::MessageTooLarge { size, max }));
-    }
+    check_size(document.body.len(), DOCUMENT_BYTES_MAX).map_err(Refused)?;
     let existing = records.document(kind, &document.id)?;
     let count = records.count_documents(kind, "")?;
-    Ok(match check_put(kind, &document.id, existing.as_ref(), mode, count) {
-        Ok(()) => {
-            records.put_document(kind, &document);
-            update_counts(kind, existing.as_ref(), Some(&document), records)?;
-            Outcome::Document(document)
-        }
-        Err(refusal) => Outcome::Refused(refusal),
-    })
+    check_put(kind, &document.id, existing.as_ref(), mode, count).map_err(Refused)?;
+    records.put_document(kind, &document);
+    update_counts(kind, existing.as_ref(), Some(&document), records)?;
+    Ok(Outcome::Document(document))
 }
 
-pub(in crate::partition) fn delete<R: Records + ?Sized>(
+pub(in crate::partition) fn delete<R: Records>(
     kind: DocumentKind,
     id: &str,
     if_match: &IfMatch,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let existing = records.document(kind, id)?;
-    Ok(match check_delete(kind, id, existing.as_ref(), if_match) {
-        Ok(()) => {
-            update_counts(kind, existing.as_ref(), None, records)?;
-            records.delete_document(kind, id);
-            Outcome::Deleted
-        }
-        Err(refusal) => Outcome::Refused(refusal),
-    })
+    check_delete(kind, id, existing.as_ref(), if_match).map_err(Refused)?;
+    update_counts(kind, existing.as_ref(), None, records)?;
+    records.delete_document(kind, id);
+    Ok(Outcome::Deleted)
 }
 
 /// Updates the number of all documents of a partitioned kind, and the numbers of the labels.
-fn update_counts<R: Records + ?Sized>(
+fn update_counts<R: Records>(
     kind: DocumentKind,
     before: Option<&Document>,
     after: Option<&Document>,

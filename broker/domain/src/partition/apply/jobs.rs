@@ -1,6 +1,7 @@
 //! The rows of jobs in this partition.
 
-use super::twins;
+use super::ApplyError::Refused;
+use super::{ApplyResult, catch_refusal, refuse, twins};
 use crate::HubError;
 use crate::ids::IdentityId;
 use crate::job::{DeviceJob, DeviceJobError, JobId, JobType};
@@ -11,10 +12,10 @@ use crate::partition::payloads::UpdateTwin;
 use crate::partition::records::Records;
 use crate::time::UnixMs;
 
-pub(in crate::partition) fn apply<R: Records + ?Sized>(
+pub(in crate::partition) fn apply<R: Records>(
     command: JobCommand,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     match command {
         JobCommand::Target { job, job_type, identities, now } => {
             target(&job, job_type, identities, now, records)
@@ -29,16 +30,16 @@ pub(in crate::partition) fn apply<R: Records + ?Sized>(
     }
 }
 
-fn target<R: Records + ?Sized>(
+fn target<R: Records>(
     job: &JobId,
     job_type: JobType,
     identities: Vec<IdentityId>,
     now: UnixMs,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     if identities.len() > JOB_ROWS_AT_ONCE {
         let why = format!("too many targets in one command, the maximum is {JOB_ROWS_AT_ONCE}");
-        return Ok(Outcome::Refused(HubError::InvalidArgument(why)));
+        return refuse(why);
     }
     let mut created = 0;
     for identity in identities {
@@ -52,34 +53,30 @@ fn target<R: Records + ?Sized>(
 
 /// Updates the twin and the row in one step. The job may repeat this command: the twin is updated only if the row is
 /// not final, otherwise the outcome is `JobFinished`. If the rules for twins refuse the update, the row fails.
-fn update_twin<R: Records + ?Sized>(
-    job: &JobId,
-    update: UpdateTwin,
-    records: &mut R,
-) -> Result<Outcome, R::Error> {
+fn update_twin<R: Records>(job: &JobId, update: UpdateTwin, records: &mut R) -> ApplyResult<R> {
     let open = records.device_job(job, &update.identity)?.filter(|row| !row.status.is_final());
     let Some(mut row) = open else {
-        return Ok(Outcome::Refused(HubError::JobFinished(job.as_str().to_owned())));
+        return Err(Refused(HubError::JobFinished(job.as_str().to_owned())));
     };
     let now = update.now;
-    let outcome = twins::update(update, records)?;
+    let outcome = catch_refusal(twins::update(update, records))?;
     row.start(now);
     let (result, outcome) = match outcome {
-        Outcome::Refused(refusal) => (Err(DeviceJobError::new(&refusal)), Outcome::Done),
-        changed => (Ok(None), changed),
+        Err(refusal) => (Err(DeviceJobError::new(&refusal)), Outcome::Done),
+        Ok(changed) => (Ok(None), changed),
     };
     row.finish(result, now);
     records.put_device_job(&row)?;
     Ok(outcome)
 }
 
-fn update_device_job<R: Records + ?Sized>(
+fn update_device_job<R: Records>(
     job: &JobId,
     identity: &IdentityId,
     update: DeviceJobUpdate,
     now: UnixMs,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let Some(mut row) = records.device_job(job, identity)? else {
         return Ok(Outcome::Affected(0));
     };
@@ -93,13 +90,13 @@ fn update_device_job<R: Records + ?Sized>(
     Ok(Outcome::Affected(changed.into()))
 }
 
-fn update_rows<R: Records + ?Sized>(
+fn update_rows<R: Records>(
     job: &JobId,
     action: JobRowsAction,
     after: Option<&IdentityId>,
     now: UnixMs,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let rows = records.device_jobs(job, after, JOB_ROWS_AT_ONCE)?;
     let is_last = rows.len() < JOB_ROWS_AT_ONCE;
     let last = rows.last().filter(|_| !is_last).map(|row| row.identity.clone());

@@ -1,6 +1,7 @@
 //! Creates or updates an identity together with its twin, for bulk requests and imports.
 
-use super::{devices, modules};
+use super::ApplyError::Refused;
+use super::{ApplyResult, devices, modules};
 use crate::ids::IdentityId;
 use crate::partition::outcome::Outcome;
 use crate::partition::payloads::{IdentityPut, PutWithTwin};
@@ -9,25 +10,18 @@ use crate::registry;
 use crate::twin::Twin;
 
 /// Computes the twin first, because a stored identity cannot be undone if the twin is refused.
-pub(in crate::partition) fn put<R: Records + ?Sized>(
-    put: PutWithTwin,
-    records: &mut R,
-) -> Result<Outcome, R::Error> {
+pub(in crate::partition) fn put<R: Records>(put: PutWithTwin, records: &mut R) -> ApplyResult<R> {
     let PutWithTwin { identity: put, twin, limits } = put;
     let (identity, created, now) = match &put {
         IdentityPut::Device(put) => {
             let existing = records.device(&put.request.id)?;
-            if let Err(refusal) = registry::put(existing.as_ref(), put) {
-                return Ok(Outcome::Refused(refusal));
-            }
+            registry::put(existing.as_ref(), put).map_err(Refused)?;
             (put.request.id.clone().into(), existing.map(|device| device.created), put.fresh.now)
         }
         IdentityPut::Module(put) => {
             let device = records.device(&put.request.device)?;
             let modules = records.modules(&put.request.device)?;
-            if let Err(refusal) = registry::put_module(device.as_ref(), &modules, put) {
-                return Ok(Outcome::Refused(refusal));
-            }
+            registry::put_module(device.as_ref(), &modules, put).map_err(Refused)?;
             let existing = modules.into_iter().find(|module| module.id == put.request.id);
             let identity = IdentityId::module(put.request.device.clone(), put.request.id.clone());
             (identity, existing.map(|module| module.created), put.fresh.now)
@@ -40,23 +34,17 @@ pub(in crate::partition) fn put<R: Records + ?Sized>(
             twin.update(current, &limits, now)
         }
     };
-    let change = match change {
-        Ok(change) => Box::new(change),
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
-    let outcome = match &put {
-        IdentityPut::Device(put) => devices::put(put, records)?,
-        IdentityPut::Module(put) => modules::put(put, records)?,
-    };
-    Ok(match outcome {
-        Outcome::Device(device) => {
+    let change = Box::new(change.map_err(Refused)?);
+    Ok(match &put {
+        IdentityPut::Device(put) => {
+            let device = devices::put(put, records)?;
             records.put_twin(&identity, &change.twin)?;
             Outcome::DeviceWithTwin(device, change)
         }
-        Outcome::Module(module) => {
+        IdentityPut::Module(put) => {
+            let module = modules::put(put, records)?;
             records.put_twin(&identity, &change.twin)?;
             Outcome::ModuleWithTwin(module, change)
         }
-        other => other,
     })
 }

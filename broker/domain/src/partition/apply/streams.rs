@@ -1,13 +1,11 @@
 //! The event logs of a partition.
 
+use super::ApplyResult;
 use crate::partition::event_log::{Stream, TrimMark};
 use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
 
-pub(in crate::partition) fn trim<R: Records + ?Sized>(
-    position: TrimMark,
-    records: &mut R,
-) -> Outcome {
+pub(in crate::partition) fn trim<R: Records>(position: TrimMark, records: &mut R) -> Outcome {
     let log = records.event_log(position.stream);
     let from = log.first_sequence;
     if log.trim(position) {
@@ -17,10 +15,7 @@ pub(in crate::partition) fn trim<R: Records + ?Sized>(
 }
 
 /// The log of the built-in endpoint cannot be deleted.
-pub(in crate::partition) fn delete<R: Records + ?Sized>(
-    stream: Stream,
-    records: &mut R,
-) -> Outcome {
+pub(in crate::partition) fn delete<R: Records>(stream: Stream, records: &mut R) -> Outcome {
     if stream != Stream::BUILT_IN {
         let log = *records.event_log(stream);
         records.drop_events(stream, log.first_sequence, log.next_sequence);
@@ -30,11 +25,11 @@ pub(in crate::partition) fn delete<R: Records + ?Sized>(
 }
 
 /// Cursors move only forward, and not past the end of the log.
-pub(in crate::partition) fn move_cursor<R: Records + ?Sized>(
+pub(in crate::partition) fn move_cursor<R: Records>(
     stream: Stream,
     sequence: u64,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let end = records.event_log(stream).next_sequence;
     if sequence > records.cursor(stream)? && sequence <= end {
         records.put_cursor(stream, sequence);

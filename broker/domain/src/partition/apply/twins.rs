@@ -1,5 +1,7 @@
 //! Twins of devices and modules.
 
+use super::ApplyError::Refused;
+use super::ApplyResult;
 use super::c2d::{enabled_owner, owner};
 use crate::HubError;
 use crate::device::DeviceIdentity;
@@ -9,13 +11,13 @@ use crate::partition::payloads::{PatchReported, UpdateTwin};
 use crate::partition::records::Records;
 use crate::twin::{Twin, TwinChange};
 
-pub(in crate::partition) fn update<R: Records + ?Sized>(
+pub(in crate::partition) fn update<R: Records>(
     command: UpdateTwin,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let UpdateTwin { identity, update, assigned, precondition, limits, now } = command;
     let owner = owner(&identity, records)?;
-    change(&identity, owner, records, |twin| {
+    change(&identity, &owner, records, |twin| {
         let mut change = twin.update(update, &precondition, &limits, now)?;
         if let Some(assigned) = assigned {
             change.twin.assigned = assigned;
@@ -25,13 +27,13 @@ pub(in crate::partition) fn update<R: Records + ?Sized>(
 }
 
 /// Devices cannot change their twins while they are disabled.
-pub(in crate::partition) fn patch_reported<R: Records + ?Sized>(
+pub(in crate::partition) fn patch_reported<R: Records>(
     command: PatchReported,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     let PatchReported { identity, patch, if_version, number, limits, now } = command;
     let owner = enabled_owner(&identity, records)?;
-    change(&identity, owner, records, |twin| {
+    change(&identity, &owner, records, |twin| {
         // The actor answers repetitions. It misses one only if the first attempt was still in the log.
         if number.is_some_and(|number| twin.find_patch(number).is_some()) {
             return Err(HubError::OutcomeUnknown);
@@ -43,11 +45,11 @@ pub(in crate::partition) fn patch_reported<R: Records + ?Sized>(
 }
 
 /// Ignores deleted identities, and twins that were never changed.
-pub(in crate::partition) fn mark_desired_seen<R: Records + ?Sized>(
+pub(in crate::partition) fn mark_desired_seen<R: Records>(
     identity: &IdentityId,
     version: u64,
     records: &mut R,
-) -> Result<Outcome, R::Error> {
+) -> ApplyResult<R> {
     if let Some(mut twin) = records.twin(identity)?
         && twin.mark_desired_seen(version)
     {
@@ -56,38 +58,30 @@ pub(in crate::partition) fn mark_desired_seen<R: Records + ?Sized>(
     Ok(Outcome::Done)
 }
 
-fn change<R: Records + ?Sized>(
+fn change<R: Records>(
     identity: &IdentityId,
-    owner: Result<DeviceIdentity, HubError>,
+    owner: &DeviceIdentity,
     records: &mut R,
     change: impl FnOnce(Twin) -> Result<TwinChange, HubError>,
-) -> Result<Outcome, R::Error> {
-    let owner = match owner {
-        Ok(owner) => owner,
-        Err(refusal) => return Ok(Outcome::Refused(refusal)),
-    };
+) -> ApplyResult<R> {
     let twin = match records.twin(identity)? {
         Some(twin) => twin,
-        None => first_twin(identity, &owner, records)?,
+        None => first_twin(identity, owner, records)?,
     };
     let version = twin.version;
     let etag_counter = twin.etag_counter;
     let assigned = twin.assigned.clone();
-    Ok(match change(twin) {
-        Ok(change) => {
-            if change.twin.etag_counter != etag_counter {
-                records.put_twin(identity, &change.twin)?;
-            } else if change.twin.version != version || change.twin.assigned != assigned {
-                records.put_twin_properties(identity, &change.twin);
-            }
-            Outcome::Twin(Box::new(change))
-        }
-        Err(refusal) => Outcome::Refused(refusal),
-    })
+    let change = change(twin).map_err(Refused)?;
+    if change.twin.etag_counter != etag_counter {
+        records.put_twin(identity, &change.twin)?;
+    } else if change.twin.version != version || change.twin.assigned != assigned {
+        records.put_twin_properties(identity, &change.twin);
+    }
+    Ok(Outcome::Twin(Box::new(change)))
 }
 
 /// The twin of an identity whose twin was never changed. Its times are those of the identity.
-fn first_twin<R: Records + ?Sized>(
+fn first_twin<R: Records>(
     identity: &IdentityId,
     owner: &DeviceIdentity,
     records: &R,
