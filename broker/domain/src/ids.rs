@@ -30,10 +30,6 @@ impl DeviceId {
         check(text)?;
         Ok(Self(text.into()))
     }
-
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
 }
 
 /// The id of a module, unique within its device. The same characters are allowed as in device ids.
@@ -44,10 +40,6 @@ impl ModuleId {
     pub fn new(text: &str) -> Result<Self, IdError> {
         check(text)?;
         Ok(Self(text.into()))
-    }
-
-    pub fn as_str(&self) -> &str {
-        &self.0
     }
 }
 
@@ -119,20 +111,28 @@ fn check(text: &str) -> Result<(), IdError> {
     }
 }
 
+/// Implements `as_str`, `Display` and `Debug` for a type that wraps a checked text.
 macro_rules! text_id {
     ($name:ident) => {
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        impl $name {
+            pub fn as_str(&self) -> &str {
+                &self.0
+            }
+        }
+        impl std::fmt::Display for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str(&self.0)
             }
         }
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        impl std::fmt::Debug for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 write!(f, "{:?}", &*self.0)
             }
         }
     };
 }
+pub(crate) use text_id;
+
 text_id!(DeviceId);
 text_id!(ModuleId);
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use ironhub_client::{RestClient, Target};
 use ironhub_domain::configuration::{
-    ConfigurationId, ConfigurationRequest, ConfigurationTarget, ConfigurationView, ContentView,
+    ConfigurationId, ConfigurationRequest, ConfigurationTarget, ConfigurationView, Content,
     TargetCondition, TargetSource,
 };
 use serde_json::{Map, Value};
@@ -41,7 +41,7 @@ impl Twins {
 /// The part of a configuration that affects twins. The default stands for one that does not exist.
 #[derive(Default)]
 struct Rollout {
-    content: Option<ContentView>,
+    content: Option<Content>,
     condition: String,
     priority: u32,
 }
@@ -53,7 +53,7 @@ impl Rollout {
     }
 
     fn twins(&self) -> Twins {
-        Twins::parse(&self.condition, matches!(self.content, Some(ContentView::Module(_))))
+        Twins::parse(&self.condition, matches!(self.content, Some(Content::Module(_))))
     }
 }
 
@@ -80,7 +80,7 @@ pub(crate) async fn put(
     let Ok(ConfigurationRequest { content, target_condition, priority, .. }) = request else {
         return Ok(None);
     };
-    let after = Rollout { content: Some(content.view()), condition: target_condition, priority };
+    let after = Rollout { content: Some(content), condition: target_condition, priority };
     change(rest, existing, &after).await
 }
 
@@ -166,7 +166,7 @@ fn members(object: &Value) -> Map<String, Value> {
 }
 
 fn is_base_deployment(rollout: &Rollout) -> bool {
-    matches!(&rollout.content, Some(ContentView::Modules(modules))
+    matches!(&rollout.content, Some(Content::Modules(modules))
         if modules.values().any(|settings| settings.get(DESIRED).is_some()))
 }
 
@@ -174,12 +174,12 @@ fn is_base_deployment(rollout: &Rollout) -> bool {
 fn list_properties(rollout: &Rollout) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     match &rollout.content {
-        Some(ContentView::Device(paths) | ContentView::Module(paths)) => {
+        Some(Content::Device(paths) | Content::Module(paths)) => {
             for (path, value) in paths {
                 add_leaves(path.strip_prefix(DESIRED).unwrap_or(path), value, &mut names);
             }
         }
-        Some(ContentView::Modules(modules)) => {
+        Some(Content::Modules(modules)) => {
             for (module, settings) in
                 modules.iter().filter(|(_, settings)| settings.get(DESIRED).is_none())
             {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::configuration::id::ConfigurationId;
@@ -17,14 +18,17 @@ use crate::limits::{CONFIGURATION_PATHS_MAX, MODULES_MAX};
 use crate::time::UnixMs;
 use crate::twin::{Object, check};
 
-/// `content`: one of three kinds.
-#[derive(Clone, Debug, PartialEq)]
+/// `content`: one of three kinds. Unlike [`Content::parse`], `Deserialize` does not check the settings.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Content {
     /// `deviceContent`: settings for devices.
+    #[serde(rename = "deviceContent")]
     Device(Object),
     /// `moduleContent`: settings for modules.
+    #[serde(rename = "moduleContent")]
     Module(Object),
     /// `modulesContent`: settings for several modules of each device, by module id.
+    #[serde(rename = "modulesContent")]
     Modules(Object),
 }
 

@@ -1,9 +1,9 @@
 //! Configuration ids.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::error::{HubError, refuse};
+use crate::ids::text_id;
 use crate::limits::CONFIGURATION_ID_CHARS_MAX;
 
 /// A configuration id: 1 to [`CONFIGURATION_ID_CHARS_MAX`] ASCII characters without upper-case letters, spaces and `& ^
@@ -21,23 +21,9 @@ impl ConfigurationId {
              letters, spaces and & ^ [ ] {{ }} \\ | \" < > /"
         ))
     }
-
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
 }
 
-impl fmt::Display for ConfigurationId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for ConfigurationId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", &*self.0)
-    }
-}
+text_id!(ConfigurationId);
 
 fn is_id_char(c: char) -> bool {
     c.is_ascii_graphic() && !c.is_ascii_uppercase() && !"&^[]{}\\|\"<>/".contains(c)

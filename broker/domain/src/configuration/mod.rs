@@ -32,4 +32,4 @@ pub use request::ConfigurationRequest;
 pub use resolve::{ApplicableConfiguration, ConfigurationUpdate, resolve};
 pub use target::{ConfigurationTarget, TargetCondition, TargetSource};
 pub use test_queries::TestQueries;
-pub use view::{ConfigurationView, ContentView};
+pub use view::ConfigurationView;

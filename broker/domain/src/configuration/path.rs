@@ -1,10 +1,10 @@
 //! Paths of desired properties.
 
 use std::cmp::Ordering;
-use std::fmt;
 
 use serde_json::Value;
 
+use crate::ids::text_id;
 use crate::twin::Object;
 
 /// The names of members, separated by dots, which keys in twins cannot contain. Never empty.
@@ -17,11 +17,6 @@ impl DesiredPath {
     /// Parses `a.b.c`. Returns `None` if a name is empty. Does not check whether twins allow the names.
     pub fn parse(text: &str) -> Option<Self> {
         text.split('.').all(|name| !name.is_empty()).then(|| Self(text.to_owned()))
-    }
-
-    /// `a.b.c`
-    pub fn as_str(&self) -> &str {
-        &self.0
     }
 
     /// The names of the members.
@@ -99,14 +94,4 @@ impl PartialOrd for DesiredPath {
     }
 }
 
-impl fmt::Display for DesiredPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for DesiredPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.0)
-    }
-}
+text_id!(DesiredPath);

@@ -21,7 +21,7 @@ pub struct ConfigurationView {
     pub id: String,
     pub schema_version: String,
     pub labels: BTreeMap<String, String>,
-    pub content: ContentView,
+    pub content: Content,
     pub target_condition: String,
     pub priority: u32,
     pub created_time_utc: UnixMs,
@@ -34,33 +34,11 @@ pub struct ConfigurationView {
     pub unknown: Object,
 }
 
-/// The [`Content`] as the service sent it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum ContentView {
-    #[serde(rename = "deviceContent")]
-    Device(Object),
-    #[serde(rename = "moduleContent")]
-    Module(Object),
-    #[serde(rename = "modulesContent")]
-    Modules(Object),
-}
-
 /// Metrics by their names. Those that were not counted have no result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct MetricsView {
     pub results: BTreeMap<String, u64>,
     pub queries: BTreeMap<String, String>,
-}
-
-impl Content {
-    pub fn view(&self) -> ContentView {
-        let object = self.object().clone();
-        match self {
-            Self::Device(_) => ContentView::Device(object),
-            Self::Module(_) => ContentView::Module(object),
-            Self::Modules(_) => ContentView::Modules(object),
-        }
-    }
 }
 
 impl Configuration {
@@ -76,7 +54,7 @@ impl Configuration {
             id: self.id.to_string(),
             schema_version: self.schema_version.clone(),
             labels: self.labels.clone(),
-            content: self.content.view(),
+            content: self.content.clone(),
             target_condition: self.target_condition.clone(),
             priority: self.priority,
             created_time_utc: self.created,

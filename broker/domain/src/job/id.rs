@@ -1,9 +1,9 @@
 //! Job ids. Clients choose them.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::error::{HubError, refuse};
+use crate::ids::text_id;
 use crate::limits::JOB_ID_CHARS_MAX;
 
 /// A job id: 1 to [`JOB_ID_CHARS_MAX`] ASCII letters, digits and `- _ . : +`; case-sensitive. Azure's documentation
@@ -23,20 +23,6 @@ impl JobId {
             "a job id must have 1 to {JOB_ID_CHARS_MAX} ASCII letters, digits and - _ . : +"
         ))
     }
-
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
 }
 
-impl fmt::Display for JobId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl fmt::Debug for JobId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", &*self.0)
-    }
-}
+text_id!(JobId);
