@@ -1,7 +1,7 @@
 //! Limits and expiry of cloud-to-device messages (device-protocols.md 6.2, 7.1, 7.4).
 
 use crate::c2d::message::{AckMode, C2dMessage, C2dProperties};
-use crate::error::{HubError, check_size, refuse};
+use crate::error::{HubError, check_chars, check_size, refuse};
 use crate::limits::{
     C2D_EXPIRED_MS_MAX, C2D_MESSAGE_BYTES_MAX, C2D_TTL_MS_MAX, MESSAGE_ID_CHARS_MAX,
 };
@@ -78,11 +78,7 @@ impl C2dMessage {
     pub fn validate(&self) -> Result<(), HubError> {
         check_size(self.counted_size(), C2D_MESSAGE_BYTES_MAX)?;
         for id in [&self.system.message_id, &self.system.correlation_id].into_iter().flatten() {
-            if id.chars().count() > MESSAGE_ID_CHARS_MAX {
-                return refuse(format!(
-                    "id too long, the maximum is {MESSAGE_ID_CHARS_MAX} characters"
-                ));
-            }
+            check_chars("id", id, MESSAGE_ID_CHARS_MAX)?;
         }
         let to = self.system.to.as_deref().map(|to| ("address", to));
         for (name, text) in self.system.texts().chain(to) {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::configuration::content::{CONTENT_KINDS, Content, has_settings};
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::target::ConfigurationTarget;
-use crate::error::{HubError, refuse};
+use crate::error::{HubError, check_chars, refuse};
 use crate::json::{self, ValueFields};
 use crate::limits::{
     CONFIGURATION_JSON_BYTES_MAX, CONFIGURATION_LABEL_CHARS_MAX, CONFIGURATION_LABELS_MAX,
@@ -118,16 +118,11 @@ fn read_priority(body: &ValueFields<'_>) -> Result<u32, HubError> {
 }
 
 fn check_label(name: &str, text: &str) -> Result<(), HubError> {
-    if text.chars().count() <= CONFIGURATION_LABEL_CHARS_MAX {
-        return Ok(());
-    }
-    refuse(format!("{name} too long, the maximum is {CONFIGURATION_LABEL_CHARS_MAX} characters"))
+    check_chars(name, text, CONFIGURATION_LABEL_CHARS_MAX)
 }
 
 pub(super) fn read_query(body: &ValueFields<'_>, name: &str) -> Result<Option<String>, HubError> {
     let query = body.text(name)?;
-    if query.as_ref().is_some_and(|query| query.chars().count() > QUERY_CHARS_MAX) {
-        return refuse(format!("{name} too long, the maximum is {QUERY_CHARS_MAX} characters"));
-    }
+    check_chars(name, query.as_deref().unwrap_or_default(), QUERY_CHARS_MAX)?;
     Ok(query)
 }

@@ -161,6 +161,16 @@ pub(crate) fn check_size(size: usize, max: usize) -> Result<(), HubError> {
     if size > max { Err(HubError::MessageTooLarge { size, max }) } else { Ok(()) }
 }
 
+/// Fails with [`HubError::InvalidArgument`] if `text` has more than `max` characters. `name` begins the message.
+#[inline]
+pub(crate) fn check_chars(name: &str, text: &str, max: usize) -> Result<(), HubError> {
+    // Checks the number of bytes first, because counting characters is slower.
+    if text.len() > max && text.chars().count() > max {
+        return refuse(format!("{name} too long, the maximum is {max} characters"));
+    }
+    Ok(())
+}
+
 /// The first characters of a text from a client, so that an error message has a limited size.
 pub(crate) fn truncate(text: &str, chars_max: usize) -> String {
     text.chars().take(chars_max).collect()

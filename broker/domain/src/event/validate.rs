@@ -1,6 +1,6 @@
 //! Limits of D2C messages (device-protocols.md 6.2 and 7.1).
 
-use crate::error::{HubError, check_size, refuse};
+use crate::error::{HubError, check_chars, check_size};
 use crate::event::message::{D2cMessage, SystemProperties};
 use crate::limits::{D2C_MESSAGE_BYTES_MAX, MESSAGE_ID_CHARS_MAX};
 
@@ -48,15 +48,7 @@ impl D2cMessage {
 }
 
 fn check_id(name: &str, id: Option<&str>) -> Result<(), HubError> {
-    // Checks the number of bytes first, because counting characters is slower.
-    match id {
-        Some(id)
-            if id.len() > MESSAGE_ID_CHARS_MAX && id.chars().count() > MESSAGE_ID_CHARS_MAX =>
-        {
-            refuse(format!("{name} too long, the maximum is {MESSAGE_ID_CHARS_MAX} characters"))
-        }
-        Some(_) | None => Ok(()),
-    }
+    check_chars(name, id.unwrap_or_default(), MESSAGE_ID_CHARS_MAX)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::error::{HubError, check_size, invalid, refuse};
+use crate::error::{HubError, check_chars, check_size, invalid, refuse};
 use crate::job::id::JobId;
 use crate::job::record::{JobAction, TwinJob};
 use crate::job::status::JobType;
@@ -57,11 +57,7 @@ impl JobRequest {
             return refuse(format!("unknown member {name:?}; use queryCondition"));
         }
         let query_condition = members.text("queryCondition")?.unwrap_or_default();
-        if query_condition.chars().count() > QUERY_CHARS_MAX {
-            return refuse(format!(
-                "queryCondition too long, the maximum is {QUERY_CHARS_MAX} characters"
-            ));
-        }
+        check_chars("queryCondition", &query_condition, QUERY_CHARS_MAX)?;
         Ok(Self {
             id,
             action: read_action(&members, payload_bytes_max)?,

@@ -1,11 +1,10 @@
 //! Direct method calls of services (service-protocols.md 2.8).
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::error::{HubError, check_size, refuse};
+use crate::error::{HubError, check_chars, check_size, refuse};
 use crate::json::TextFields;
 use crate::limits::{
     METHOD_CONNECT_SECONDS, METHOD_ENVELOPE_BYTES_MAX, METHOD_NAME_CHARS_MAX,
@@ -62,7 +61,10 @@ impl MethodCall {
             ("responseTimeoutInSeconds", self.response_timeout, METHOD_RESPONSE_SECONDS),
             ("connectTimeoutInSeconds", self.connect_timeout, METHOD_CONNECT_SECONDS),
         ] {
-            check_timeout(name, timeout, &seconds)?;
+            let (min, max) = seconds.into_inner();
+            if !(Duration::from_secs(min)..=Duration::from_secs(max)).contains(&timeout) {
+                return refuse(format!("{name} must be from {min} to {max}"));
+            }
         }
         check_size(self.payload.len(), payload_bytes_max)
     }
@@ -74,28 +76,11 @@ fn check_name(name: &str) -> Result<(), HubError> {
     if name.is_empty() {
         return refuse("methodName must not be empty");
     }
-    if name.chars().count() > METHOD_NAME_CHARS_MAX {
-        return refuse(format!(
-            "methodName too long, the maximum is {METHOD_NAME_CHARS_MAX} characters"
-        ));
-    }
+    check_chars("methodName", name, METHOD_NAME_CHARS_MAX)?;
     match name.chars().find(|c| !c.is_ascii_graphic() || "$()<>@,;:\\\"/[]?={}#+%".contains(*c)) {
         Some(bad) => refuse(format!("methodName contains the invalid character {bad:?}")),
         None => Ok(()),
     }
-}
-
-fn check_timeout(
-    name: &str,
-    timeout: Duration,
-    seconds: &RangeInclusive<u64>,
-) -> Result<(), HubError> {
-    let min = seconds.start();
-    let max = seconds.end();
-    if (Duration::from_secs(*min)..=Duration::from_secs(*max)).contains(&timeout) {
-        return Ok(());
-    }
-    refuse(format!("{name} must be from {min} to {max}"))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::error::{HubError, check_size, refuse};
+use crate::error::{HubError, check_chars, check_size, refuse};
 use crate::job::status::JobType;
 use crate::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
 use crate::json::{Fields, TextFields};
@@ -160,9 +160,7 @@ fn read_container(body: &TextFields, name: &str) -> Result<ContainerUri, HubErro
 
 fn read_blob(body: &TextFields, name: &str, default: &str) -> Result<String, HubError> {
     let blob = body.nonempty_text(name)?.unwrap_or_else(|| default.to_owned());
-    if blob.chars().count() > BLOB_NAME_CHARS_MAX {
-        return refuse(format!("{name} too long, the maximum is {BLOB_NAME_CHARS_MAX} characters"));
-    }
+    check_chars(name, &blob, BLOB_NAME_CHARS_MAX)?;
     if blob.chars().any(char::is_control) || blob.split('/').any(|part| matches!(part, "." | ".."))
     {
         return refuse(format!("{name} is not a valid blob name"));
