@@ -30,6 +30,8 @@ pub mod provisioning;
 pub mod query;
 pub mod registry;
 pub mod routing;
+#[cfg(test)]
+mod test_values;
 pub mod time;
 pub mod twin;
 pub mod upload;

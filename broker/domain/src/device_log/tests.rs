@@ -3,22 +3,19 @@ use core::net::{Ipv4Addr, SocketAddr};
 use super::Standing::{Claimed, LoggedIn, Unknown};
 use super::*;
 use crate::ids::ModuleId;
+use crate::test_values::device_id;
 
 const NOW: UnixMs = UnixMs(1_000_000);
-
-fn id(device: &str) -> DeviceId {
-    DeviceId::new(device).unwrap()
-}
 
 fn report(device: &str, address: u32, cause: Cause) -> Report {
     let address = SocketAddr::from((Ipv4Addr::from(address), 4000));
     Report::new(Event::ConnectionRefused, cause, "")
-        .with_identity(IdentityId::device(id(device)))
+        .with_identity(IdentityId::device(device_id(device)))
         .with_client(Client { address, protocol: Protocol::Mqtt })
 }
 
 fn causes(log: &DeviceLog, device: &str) -> Vec<Cause> {
-    let entries = log.read(&Selection::Device(id(device)), usize::MAX);
+    let entries = log.read(&Selection::Device(device_id(device)), usize::MAX);
     entries.iter().map(|entry| entry.report.cause).collect()
 }
 
@@ -58,7 +55,7 @@ fn clients_without_credentials_do_not_push_out_the_problems_after_a_login() {
     let mut log = DeviceLog::default();
     log.add(report("d", 1, Cause::Qos2), LoggedIn, NOW);
     for module in ["a", "b"] {
-        let identity = IdentityId::module(id("d"), ModuleId::new(module).unwrap());
+        let identity = IdentityId::module(device_id("d"), ModuleId::new(module).unwrap());
         log.add(report("d", 2, Cause::UnknownModule).with_identity(identity), Claimed, NOW);
     }
     assert_eq!(causes(&log, "d"), [Cause::Qos2, Cause::UnknownModule]);
@@ -83,7 +80,7 @@ fn the_oldest_problems_make_room() {
         log.add(report(&format!("d{n}"), 1, Cause::WrongKey), LoggedIn, NOW);
     }
     assert_eq!(log.problems.iter().count(), PROBLEMS_MAX);
-    assert!(!log.problems.contains(&id("d")));
+    assert!(!log.problems.contains(&device_id("d")));
     assert_eq!(causes(&log, "d0"), [Cause::WrongKey]);
 }
 

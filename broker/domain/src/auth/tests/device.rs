@@ -5,11 +5,8 @@ use crate::auth::{
 };
 use crate::event::{AuthMethod, AuthScope, AuthType};
 use crate::ids::{DeviceId, ModuleId};
+use crate::test_values::keys;
 use crate::time::UnixMs;
-
-fn keys(primary: &str, secondary: &str) -> SymmetricKeys {
-    SymmetricKeys { primary: primary.into(), secondary: secondary.into() }
-}
 
 fn policies() -> PolicySet {
     let policy = |name: &str, permissions| Policy {

@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::*;
 use crate::HubError;
+use crate::test_values::refused;
 use crate::twin::Object;
 
 fn id(text: &str) -> ConfigurationId {
@@ -21,14 +22,5 @@ fn object(json: Value) -> Object {
     match json {
         Value::Object(object) => object,
         other => panic!("{other}"),
-    }
-}
-
-/// The error message of a refused request.
-#[track_caller]
-fn refused<T: std::fmt::Debug>(result: Result<T, HubError>) -> String {
-    match result {
-        Err(HubError::InvalidArgument(why)) => why,
-        other => panic!("{other:?}"),
     }
 }

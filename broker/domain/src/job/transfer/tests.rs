@@ -4,6 +4,7 @@ use super::*;
 use crate::HubError;
 use crate::job::{JobId, JobStatus};
 use crate::limits::{JOB_HISTORY_MS, TRANSFERS_MAX};
+use crate::test_values::refused;
 use crate::time::UnixMs;
 
 const EXPORT: &str = r#"{"type":"export","outputBlobContainerUri":"https://a.example.test/c?sig=secret",
@@ -79,12 +80,8 @@ fn invalid_requests_are_refused() {
         ),
         (IMPORT.replace("x/y.txt", "configurations.txt"), "must differ from"),
     ] {
-        match TransferRequest::parse(body.as_bytes()) {
-            Err(HubError::InvalidArgument(message)) => {
-                assert!(message.contains(why), "{body}: {message}")
-            }
-            other => panic!("{body}: {other:?}"),
-        }
+        let message = refused(TransferRequest::parse(body.as_bytes()));
+        assert!(message.contains(why), "{body}: {message}");
     }
     let huge = TransferRequest::parse(" ".repeat(100_000).as_bytes());
     assert!(matches!(huge, Err(HubError::MessageTooLarge { .. })));

@@ -1,47 +1,8 @@
-use super::memory::Memory;
 use super::*;
-use crate::auth::SymmetricKeys;
 use crate::c2d::{AckMode, C2dMessage, DeliveryPolicy, Holder, LockToken, Settlement};
-use crate::device::DeviceStatus;
-use crate::ids::{IdentityId, ModuleId};
 use crate::notice::{FeedbackStatus, Notice};
 use crate::partition::EnqueueC2d;
-use crate::registry::{
-    AuthenticationRequest, DeviceRequest, Fresh, ModuleRequest, PutMode, PutModule,
-};
 use crate::time::HubTime;
-
-pub(super) fn id(text: &str) -> DeviceId {
-    DeviceId::new(text).unwrap()
-}
-
-pub(super) fn identity(device: &str) -> IdentityId {
-    id(device).into()
-}
-
-fn fresh(now: u64) -> Fresh {
-    Fresh {
-        generation: format!("generation{now}"),
-        etag: format!("etag{now}"),
-        keys: SymmetricKeys { primary: "p".into(), secondary: "s".into() },
-        now: UnixMs(now),
-    }
-}
-
-/// Creates the device or changes its status.
-pub(super) fn put(device: &str, status: DeviceStatus) -> Command {
-    Command::PutDevice(Box::new(PutDevice {
-        mode: PutMode::CreateOrUpdate(IfMatch::Any),
-        request: DeviceRequest { status, ..DeviceRequest::new(id(device)) },
-        fresh: fresh(1),
-    }))
-}
-
-pub(super) fn with_device() -> Memory {
-    let mut records = Memory::default();
-    assert!(matches!(run(put("d", DeviceStatus::Enabled), &mut records), Outcome::Device(_)));
-    records
-}
 
 fn message(name: &str) -> C2dMessage {
     let mut message = C2dMessage { ack: AckMode::Full, ..C2dMessage::default() };
@@ -61,15 +22,23 @@ fn token(number: u8) -> LockToken {
     LockToken([number; 16])
 }
 
-fn lock(identity: IdentityId, tokens: &[u8], now: u64) -> Command {
+pub(super) fn lock_as(holder: Holder, identity: IdentityId, tokens: &[u8], now: u64) -> Command {
     let tokens = tokens.iter().map(|number| token(*number)).collect();
-    Command::LockC2d {
-        identity,
-        tokens,
-        skip: Vec::new(),
-        holder: Holder::Session,
-        now: HubTime::at(now),
-    }
+    Command::LockC2d { identity, tokens, skip: Vec::new(), holder, now: HubTime::at(now) }
+}
+
+fn lock(identity: IdentityId, tokens: &[u8], now: u64) -> Command {
+    lock_as(Holder::Session, identity, tokens, now)
+}
+
+pub(super) fn release(identity: IdentityId, now: u64) -> Command {
+    let delivery_policy = DeliveryPolicy::default();
+    Command::ReleaseC2d { identity, keep: Vec::new(), delivery_policy, now: HubTime::at(now) }
+}
+
+fn sweep(identity: IdentityId, now: u64) -> Command {
+    let delivery_policy = DeliveryPolicy::default();
+    Command::SweepC2d { identity, delivery_policy, now: HubTime::at(now) }
 }
 
 fn complete(identity: IdentityId, number: u8, now: u64) -> Command {
@@ -110,22 +79,9 @@ fn message_is_stored_delivered_and_settled_with_feedback() {
         at: UnixMs(4),
     };
     assert_eq!(records.notices, [Some(feedback)]);
-    let now = HubTime::at(5);
-    let delivery_policy = DeliveryPolicy::default;
-    let release = Command::ReleaseC2d {
-        identity: d.clone(),
-        keep: Vec::new(),
-        delivery_policy: delivery_policy(),
-        now,
-    };
-    assert_eq!(run(release, &mut records), Outcome::Affected(1));
-    let sweep = |now| Command::SweepC2d {
-        identity: d.clone(),
-        delivery_policy: delivery_policy(),
-        now: HubTime::at(now),
-    };
-    assert_eq!(run(sweep(8999), &mut records), Outcome::Affected(0));
-    assert_eq!(run(sweep(9000), &mut records), Outcome::Affected(1));
+    assert_eq!(run(release(d.clone(), 5), &mut records), Outcome::Affected(1));
+    assert_eq!(run(sweep(d.clone(), 8999), &mut records), Outcome::Affected(0));
+    assert_eq!(run(sweep(d.clone(), 9000), &mut records), Outcome::Affected(1));
     assert_eq!(run(send(d.clone(), "c", 9999, 9000), &mut records), Outcome::Enqueued(3));
     let purge = Command::PurgeC2d { identity: d, now: UnixMs(9000) };
     assert_eq!(run(purge, &mut records), Outcome::Affected(1));
@@ -156,33 +112,18 @@ fn message_that_has_already_expired_is_not_delivered() {
 
 #[test]
 fn queue_needs_a_registered_identity() {
-    let mut records = with_device();
-    let module = |id: &str| ModuleId::new(id).unwrap();
-    let request = ModuleRequest {
-        device: id("d"),
-        id: module("m"),
-        authentication: AuthenticationRequest::None,
-        managed_by: None,
-    };
-    let put = PutModule { mode: PutMode::Create, request, fresh: fresh(1) };
-    assert!(matches!(run(Command::PutModule(Box::new(put)), &mut records), Outcome::Module(_)));
-    let m = IdentityId::module(id("d"), module("m"));
-    assert_eq!(run(send(m, "a", 9, 1), &mut records), Outcome::Enqueued(1));
+    let mut records = with_module(1);
+    assert_eq!(run(send(identity("d/m"), "a", 9, 1), &mut records), Outcome::Enqueued(1));
     for (identity, refusal) in [
         (identity("x"), HubError::DeviceNotFound("x".into())),
-        (IdentityId::module(id("x"), module("m")), HubError::DeviceNotFound("x".into())),
-        (IdentityId::module(id("d"), module("x")), HubError::ModuleNotFound("d/x".into())),
+        (identity("x/m"), HubError::DeviceNotFound("x".into())),
+        (identity("d/x"), HubError::ModuleNotFound("d/x".into())),
     ] {
         let refused = Outcome::Refused(refusal);
         assert_eq!(run(send(identity.clone(), "a", 9, 1), &mut records), refused);
         assert_eq!(run(lock(identity.clone(), &[1], 1), &mut records), refused);
         assert_eq!(run(complete(identity.clone(), 1, 1), &mut records), refused);
-        let sweep = Command::SweepC2d {
-            identity,
-            delivery_policy: DeliveryPolicy::default(),
-            now: HubTime::at(1),
-        };
-        assert_eq!(run(sweep, &mut records), Outcome::Affected(0));
+        assert_eq!(run(sweep(identity, 1), &mut records), Outcome::Affected(0));
     }
 }
 
@@ -192,12 +133,12 @@ fn messages_are_queued_for_a_disabled_device() {
     let d = identity("d");
     run(send(d.clone(), "a", 9000, 1), &mut records);
     run(lock(d.clone(), &[1], 1), &mut records);
-    run(put("d", DeviceStatus::Disabled), &mut records);
+    run(put_device("d", Disabled, 1), &mut records);
     let disabled = Outcome::Refused(HubError::DeviceDisabled("d".into()));
     assert_eq!(run(send(d.clone(), "b", 9000, 1), &mut records), Outcome::Enqueued(2));
     assert_eq!(run(lock(d.clone(), &[2], 1), &mut records), disabled);
     assert_eq!(run(complete(d.clone(), 1, 1), &mut records), disabled);
-    run(put("d", DeviceStatus::Enabled), &mut records);
+    run(put_device("d", Enabled, 1), &mut records);
     assert_eq!(run(complete(d, 1, 1), &mut records), Outcome::Affected(1));
 }
 

@@ -4,7 +4,6 @@ use super::*;
 use crate::auth::{Permissions, Policy, SymmetricKeys};
 use crate::document::{Document, DocumentKind};
 use crate::limits::{CONFIGURATIONS_MAX, DOCUMENT_BYTES_MAX, DOCUMENT_ID_CHARS_MAX};
-use crate::registry::PutMode;
 
 const KIND: DocumentKind = DocumentKind::Configuration;
 

@@ -1,8 +1,6 @@
 use bytes::Bytes;
 
-use super::modules::{create, device, module, put_device};
 use super::*;
-use crate::ids::IdentityId;
 use crate::job::{DeviceJobError, DeviceJobStatus, JobId, JobStatistics, JobType};
 use crate::limits::{JOB_ROWS_AT_ONCE, TwinLimits};
 use crate::method::MethodAnswer;
@@ -59,13 +57,11 @@ fn finished() -> Outcome {
 }
 
 fn identities() -> [IdentityId; 2] {
-    [IdentityId::device(device("d")), IdentityId::module(device("d"), module("m"))]
+    [identity("d"), identity("d/m")]
 }
 
 fn records(job_type: JobType) -> Memory {
-    let mut records = Memory::default();
-    run(put_device("d", 3), &mut records);
-    run(create("d", "m", 4), &mut records);
+    let mut records = with_module(4);
     assert_eq!(run(target(job_type, &identities()), &mut records), Outcome::Affected(2));
     records
 }
@@ -105,7 +101,7 @@ fn repeated_commands_update_a_twin_only_once() {
 fn twins_without_unfinished_row_are_not_updated() {
     let [the_device, its_module] = identities();
     let mut records = records(JobType::UpdateTwin);
-    let other = IdentityId::device(device("x"));
+    let other = identity("x");
     assert_eq!(run(update(&other, "*"), &mut records), finished());
     run(update_rows(JobRowsAction::Cancel, None), &mut records);
     for identity in [&the_device, &its_module] {
@@ -119,12 +115,7 @@ fn twins_without_unfinished_row_are_not_updated() {
 fn refused_twin_update_fails_the_row() {
     let [the_device, its_module] = identities();
     let mut records = records(JobType::UpdateTwin);
-    let delete = Command::DeleteModule {
-        device: device("d"),
-        module: module("m"),
-        precondition: IfMatch::Any,
-    };
-    run(delete, &mut records);
+    run(super::modules::delete("d", "m", "*"), &mut records);
     for (identity, if_match, code) in [
         (&the_device, "\"AAAAAAAAAAI=\"", "PreconditionFailed"),
         (&its_module, "*", "ModuleNotFound"),
@@ -145,7 +136,7 @@ fn method_call_starts_and_ends_once() {
     let answer = MethodAnswer { status: 200, payload: Bytes::from_static(b"1") };
     let failed =
         || DeviceJobUpdate::Finish(Err(DeviceJobError::new(&HubError::DeviceDisconnected)));
-    let other = IdentityId::device(device("x"));
+    let other = identity("x");
     for (identity, what, changed) in [
         (&the_device, DeviceJobUpdate::Start, 1),
         (&the_device, DeviceJobUpdate::Start, 0),
@@ -164,9 +155,8 @@ fn method_call_starts_and_ends_once() {
 
 #[test]
 fn all_rows_are_updated_in_several_commands() {
-    let many: Vec<IdentityId> = (0..2 * JOB_ROWS_AT_ONCE + 3)
-        .map(|n| IdentityId::device(device(&format!("d{n:05}"))))
-        .collect();
+    let many: Vec<IdentityId> =
+        (0..2 * JOB_ROWS_AT_ONCE + 3).map(|n| identity(&format!("d{n:05}"))).collect();
     for (action, left) in [
         (JobRowsAction::Cancel, JobStatistics { devices: many.len() as u64, ..Default::default() }),
         (

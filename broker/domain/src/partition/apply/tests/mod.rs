@@ -15,15 +15,38 @@ mod twins;
 use self::memory::Memory;
 use crate::HubError;
 use crate::auth::PolicySet;
-use crate::ids::DeviceId;
+use crate::device::DeviceStatus::{self, Disabled, Enabled};
+use crate::ids::{DeviceId, IdentityId};
 use crate::limits::CONSUMER_GROUPS_MAX;
 use crate::partition::{Command, ConsumerGroup, HubInfo, Outcome, Records, apply};
-use crate::registry::{IfMatch, PutDevice};
+use crate::registry::{DeviceRequest, IfMatch, PutDevice, PutMode};
+use crate::test_values::{device_id, fresh, identity, module_id};
 use crate::time::UnixMs;
 
 fn run(command: Command, records: &mut Memory) -> Outcome {
     let Ok(outcome) = apply(command, records);
     outcome
+}
+
+/// Creates the device or changes its status, at the time `n`.
+fn put_device(id: &str, status: DeviceStatus, n: u64) -> Command {
+    let request = DeviceRequest { status, ..DeviceRequest::new(device_id(id)) };
+    let mode = PutMode::CreateOrUpdate(IfMatch::Any);
+    Command::PutDevice(Box::new(PutDevice { mode, request, fresh: fresh(n) }))
+}
+
+/// An enabled device `d`, which was created at the time 1.
+fn with_device() -> Memory {
+    let mut records = Memory::default();
+    assert!(matches!(run(put_device("d", Enabled, 1), &mut records), Outcome::Device(_)));
+    records
+}
+
+/// Like [`with_device`], and a module `m` that was created at the time `n`.
+fn with_module(n: u64) -> Memory {
+    let mut records = with_device();
+    assert!(matches!(run(modules::create("d", "m", n), &mut records), Outcome::Module(_)));
+    records
 }
 
 #[test]

@@ -1,7 +1,5 @@
-use super::c2d::{identity, with_device};
 use super::*;
 use crate::device::Presence;
-use crate::ids::IdentityId;
 use crate::limits::INDEXED_TAGS_MAX;
 
 fn update(identity: &IdentityId, connected: bool, sequence: u64) -> Command {

@@ -1,20 +1,12 @@
-use super::modules::{create, device, module, put_device};
 use super::*;
-use crate::auth::SymmetricKeys;
-use crate::ids::IdentityId;
 use crate::limits::TwinLimits;
 use crate::partition::payloads::{IdentityPut, PutWithTwin};
-use crate::registry::{Fresh, ImportItem, PutModule, RegistryOperation};
+use crate::registry::{ImportItem, PutModule, RegistryOperation};
 use crate::twin::{Object, Twin};
 
 /// The command for an import item with a twin.
 fn put(item: &str, n: u64) -> Command {
-    let fresh = Fresh {
-        generation: format!("generation{n}"),
-        etag: format!("etag{n}"),
-        keys: SymmetricKeys { primary: format!("p{n}"), secondary: format!("s{n}") },
-        now: UnixMs(n),
-    };
+    let fresh = fresh(n);
     let (identity, twin) = match ImportItem::parse(item.as_bytes()).unwrap().operation {
         RegistryOperation::PutDevice { mode, request, twin } => {
             (IdentityPut::Device(PutDevice { mode, request, fresh }), twin)
@@ -38,8 +30,8 @@ const TWIN: &str = r#""tags":{"t":1},"properties":{"desired":{"a":{"b":2}},"repo
 fn identity_and_twin_are_created_together() {
     let mut records = Memory::default();
     for (item, identity) in [
-        (r#"{"id":"d","importMode":"create","#, IdentityId::device(device("d"))),
-        (r#"{"id":"d","moduleId":"m","#, IdentityId::module(device("d"), module("m"))),
+        (r#"{"id":"d","importMode":"create","#, identity("d")),
+        (r#"{"id":"d","moduleId":"m","#, identity("d/m")),
     ] {
         let outcome = run(put(&format!("{item}{TWIN}}}"), 7), &mut records);
         let change = match outcome {
@@ -84,26 +76,23 @@ fn nothing_changes_if_identity_or_twin_is_refused() {
             "PreconditionFailed",
         ),
     ] {
-        let mut records = Memory::default();
-        run(put_device("d", 1), &mut records);
-        let before = records.device(&device("d")).unwrap();
+        let mut records = with_device();
+        let before = records.device(&device_id("d")).unwrap();
         match run(put(&item, 9), &mut records) {
             Outcome::Refused(refusal) => assert_eq!(refusal.code().name, expected, "{item}"),
             other => panic!("{item}: {other:?}"),
         }
-        assert_eq!(records.device(&device("d")).unwrap(), before, "{item}");
-        assert_eq!(records.device(&device("new")).unwrap(), None, "{item}");
-        assert_eq!(records.modules(&device("d")).unwrap(), [], "{item}");
-        let twin = records.twin(&IdentityId::device(device("d"))).unwrap();
+        assert_eq!(records.device(&device_id("d")).unwrap(), before, "{item}");
+        assert_eq!(records.device(&device_id("new")).unwrap(), None, "{item}");
+        assert_eq!(records.modules(&device_id("d")).unwrap(), [], "{item}");
+        let twin = records.twin(&identity("d")).unwrap();
         assert_eq!(twin, None, "{item}");
     }
 }
 
 #[test]
 fn existing_twin_is_replaced_by_section_if_its_etag_matches() {
-    let mut records = Memory::default();
-    run(put_device("d", 1), &mut records);
-    run(create("d", "m", 2), &mut records);
+    let mut records = with_module(2);
     let first = Twin::new(UnixMs(2)).etag();
     let item = |etag: &str, twin: &str| {
         format!(
@@ -112,7 +101,7 @@ fn existing_twin_is_replaced_by_section_if_its_etag_matches() {
         )
     };
     run(put(&item(&first, TWIN), 8), &mut records);
-    let identity = IdentityId::module(device("d"), module("m"));
+    let identity = identity("d/m");
     let twin = records.twin(&identity).unwrap().unwrap();
     assert_eq!(json(&twin.tags), r#"{"t":1}"#);
     let only_desired = r#""properties":{"desired":{"z":0}}"#;

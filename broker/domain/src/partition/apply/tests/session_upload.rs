@@ -1,8 +1,7 @@
-use super::c2d::{id, identity, put, send, with_device};
-use super::memory::Memory;
+use super::c2d::{lock_as, release, send};
 use super::*;
-use crate::c2d::{DeliveryPolicy, Holder, LockToken};
-use crate::device::{DeviceStatus, FilterKind, StoredSession, Subscription};
+use crate::c2d::Holder;
+use crate::device::{FilterKind, StoredSession, Subscription};
 use crate::notice::Notice;
 use crate::upload::{UploadResult, UploadTicket};
 
@@ -49,21 +48,8 @@ fn messages_sent_to_a_session_are_known_until_it_is_deleted() {
             assert_eq!(run(put_session("d", None), &mut records), Outcome::Done);
         }
         run(put.clone(), &mut records);
-        let tokens = vec![LockToken([number; 16])];
-        let now = crate::time::HubTime::at(2);
-        let lock = Command::LockC2d {
-            identity: d.clone(),
-            tokens,
-            skip: Vec::new(),
-            holder: Holder::StoredSession,
-            now,
-        };
-        let outcome = run(lock, &mut records);
-        let delivery_policy = DeliveryPolicy::default();
-        run(
-            Command::ReleaseC2d { identity: d.clone(), keep: Vec::new(), delivery_policy, now },
-            &mut records,
-        );
+        let outcome = run(lock_as(Holder::StoredSession, d.clone(), &[number], 2), &mut records);
+        run(release(d.clone(), 2), &mut records);
         let Outcome::Locked(deliveries) = outcome else { panic!("{outcome:?}") };
         deliveries.iter().map(|delivery| delivery.sent_before).collect::<Vec<_>>()
     };
@@ -79,7 +65,7 @@ fn open(name: &str, expires: u64, now: u64) -> Command {
         blob_name: format!("d/{name}"),
         expires: UnixMs(expires),
     };
-    Command::OpenUpload { device: id("d"), ticket, now: UnixMs(now) }
+    Command::OpenUpload { device: device_id("d"), ticket, now: UnixMs(now) }
 }
 
 fn close(name: &str, stored: bool, notify: bool, now: u64) -> Command {
@@ -91,11 +77,11 @@ fn close(name: &str, stored: bool, notify: bool, now: u64) -> Command {
     };
     let correlation_id = name.to_owned();
     let now = UnixMs(now);
-    Command::CloseUpload { device: id("d"), correlation_id, result, notify, now }
+    Command::CloseUpload { device: device_id("d"), correlation_id, result, notify, now }
 }
 
 fn open_uploads(records: &Memory) -> Vec<&str> {
-    let tickets = records.uploads.get(&id("d"));
+    let tickets = records.uploads.get(&device_id("d"));
     tickets.into_iter().flatten().map(|ticket| ticket.correlation_id.as_str()).collect()
 }
 
@@ -110,7 +96,7 @@ fn upload_ends_once_and_creates_a_notification_if_requested() {
     assert_eq!(run(close("c", false, true, 5), &mut records), Outcome::Done);
     assert!(open_uploads(&records).is_empty());
     let notice = Notice::FileUpload {
-        device: id("d"),
+        device: device_id("d"),
         blob_uri: "https://h/a".into(),
         blob_name: "d/a".into(),
         last_updated: UnixMs(3),
@@ -144,7 +130,7 @@ fn number_of_unfinished_uploads_is_limited() {
 fn disabled_device_cannot_use_uploads_or_sessions() {
     let mut records = with_device();
     run(open("a", 100, 1), &mut records);
-    run(put("d", DeviceStatus::Disabled), &mut records);
+    run(put_device("d", Disabled, 1), &mut records);
     for command in
         [open("b", 100, 1), close("a", true, true, 1), put_session("d", Some(session(1, "f")))]
     {

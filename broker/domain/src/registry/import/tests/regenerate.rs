@@ -1,13 +1,9 @@
 use serde_json::json;
 
-use crate::auth::SymmetricKeys;
 use crate::device::Authentication;
 use crate::ids::{DeviceId, IdentityId};
 use crate::registry::{PolicyKey, RegenerateRequest, RotatedKeys};
-
-fn keys(primary: &str, secondary: &str) -> SymmetricKeys {
-    SymmetricKeys { primary: primary.into(), secondary: secondary.into() }
-}
+use crate::test_values::keys;
 
 #[test]
 fn policy_keys_are_parsed_and_rotated() {
