@@ -70,11 +70,6 @@ impl Resource {
         Self { host: parse_host(authority), segments }
     }
 
-    /// In lower case, without port.
-    pub fn host(&self) -> &str {
-        &self.host
-    }
-
     /// The segments of the path. Ids are as they were signed, see [`id_readings`].
     pub fn segments(&self) -> &[String] {
         &self.segments

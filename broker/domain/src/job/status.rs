@@ -113,15 +113,6 @@ pub enum DeviceJobStatus {
 }
 
 impl DeviceJobStatus {
-    const ALL: [Self; 6] = [
-        Self::Pending,
-        Self::Scheduled,
-        Self::Running,
-        Self::Completed,
-        Self::Failed,
-        Self::Canceled,
-    ];
-
     /// The value in JSON. Note the spelling `canceled`.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -132,11 +123,6 @@ impl DeviceJobStatus {
             Self::Failed => "failed",
             Self::Canceled => "canceled",
         }
-    }
-
-    /// Parses a status, ignoring letter case.
-    pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|word| text.eq_ignore_ascii_case(word.as_str()))
     }
 
     /// Whether the job has ended on this device or module.

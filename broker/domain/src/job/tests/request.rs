@@ -3,6 +3,7 @@ use std::time::Duration;
 use super::*;
 use crate::limits::{JOB_ID_CHARS_MAX, JOB_JSON_BYTES_MAX, QUERY_CHARS_MAX};
 use crate::registry::IfMatch;
+use crate::test_values::refused;
 use crate::twin::SectionChange;
 
 #[test]
@@ -79,12 +80,8 @@ fn invalid_requests_are_refused() {
         (with(r#""maxExecutionTimeInSeconds":"60""#), "number of seconds"),
         (with(r#""maxExecutionTimeInSeconds":2592001"#), "must be from 1 to 2592000"),
     ] {
-        match parse(&body) {
-            Err(HubError::InvalidArgument(message)) => {
-                assert!(message.contains(why), "{body}: {message}")
-            }
-            other => panic!("{body}: {other:?}"),
-        }
+        let message = refused(parse(&body));
+        assert!(message.contains(why), "{body}: {message}");
     }
     let list = JobRequest::parse(id("Query"), METHOD.as_bytes(), PAYLOAD_MAX);
     assert!(list.is_err(), "the path of the list");
@@ -117,9 +114,12 @@ fn names_are_case_insensitive() {
         assert_eq!(JobStatus::parse(&word.to_uppercase()).map(JobStatus::as_str), Some(word));
     }
     assert_eq!(JobStatus::parse("canceled"), None);
-    for word in ["pending", "scheduled", "running", "completed", "failed", "canceled"] {
-        let read = DeviceJobStatus::parse(&word.to_uppercase());
-        assert_eq!(read.map(DeviceJobStatus::as_str), Some(word));
-    }
-    assert_eq!(DeviceJobStatus::parse("cancelled"), None);
+}
+
+#[test]
+fn statuses_of_rows_have_the_spelling_of_azure() {
+    use DeviceJobStatus::{Canceled, Completed, Failed, Pending, Running, Scheduled};
+    let words =
+        [Pending, Scheduled, Running, Completed, Failed, Canceled].map(DeviceJobStatus::as_str);
+    assert_eq!(words, ["pending", "scheduled", "running", "completed", "failed", "canceled"]);
 }
