@@ -1,47 +1,35 @@
 use std::collections::BTreeMap;
 
 use super::*;
-use crate::auth::{SasToken, SymmetricKeys};
+use crate::auth::SasToken;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, ModuleIdentity};
 use crate::ids::{DeviceId, IdentityId};
 use crate::limits::{GATEWAYS_ABOVE_MAX, MODULES_MAX};
-use crate::registry::{DeviceRequest, Fresh, create};
+use crate::registry::{DeviceRequest, PutDevice, PutMode, put};
+use crate::test_values::{device_id, fresh, identity, module_id};
 use crate::time::UnixMs;
 
-fn id(text: &str) -> DeviceId {
-    DeviceId::new(text).unwrap()
-}
-
-fn module(text: &str) -> ModuleId {
-    ModuleId::new(text).unwrap()
-}
-
-fn fresh(generation: &str) -> Fresh {
-    let keys = SymmetricKeys { primary: "p".into(), secondary: "s".into() };
-    Fresh { generation: generation.into(), etag: "e".into(), keys, now: UnixMs(1) }
-}
-
-/// A device with generation id 1. Devices named `gw…` are edge devices.
+/// A device with the generation id `generation1`. Devices named `gw…` are edge devices.
 fn device(name: &str, parent: Option<&str>) -> DeviceIdentity {
-    let mut request = DeviceRequest::new(id(name));
+    let mut request = DeviceRequest::new(device_id(name));
     request.iot_edge = name.starts_with("gw");
     request.parent_scopes = parent.map(scope).into_iter().collect();
-    create(None, &request, &fresh("1")).unwrap()
+    put(None, &PutDevice { mode: PutMode::Create, request, fresh: fresh(1) }).unwrap()
 }
 
 fn scope(device: &str) -> String {
-    format!("ms-azure-iot-edge://{device}-1")
+    format!("ms-azure-iot-edge://{device}-generation1")
 }
 
 fn module_of(device: &str, name: &str) -> ModuleIdentity {
-    let device = id(device);
-    let keys = fresh("1").keys;
+    let device = device_id(device);
+    let keys = fresh(1).keys;
     ModuleIdentity {
         device,
-        id: module(name),
+        id: module_id(name),
         generation: "1".into(),
         etag: "e".into(),
-        authentication: crate::device::Authentication::Sas(keys),
+        authentication: Authentication::Sas(keys),
         managed_by: None,
         created: UnixMs(1),
     }
@@ -67,11 +55,11 @@ impl Registry {
     }
 
     fn change(&mut self, name: &str, change: impl FnOnce(&mut DeviceIdentity)) {
-        change(self.0.get_mut(&id(name)).unwrap());
+        change(self.0.get_mut(&device_id(name)).unwrap());
     }
 
     fn ancestors(&self, name: &str) -> Ancestors {
-        let mut ancestors = Ancestors::new(&self.0[&id(name)]);
+        let mut ancestors = Ancestors::new(&self.0[&device_id(name)]);
         while let Some(needed) = ancestors.needs().cloned() {
             ancestors.take(self.0.get(&needed));
         }
@@ -79,12 +67,10 @@ impl Registry {
     }
 
     /// The gateways that may connect as this device or module.
-    fn gateways_for(&self, identity: &str) -> Vec<String> {
-        let (device, name) =
-            identity.split_once('/').map_or((identity, None), |(d, m)| (d, Some(m)));
-        let name = name.map(module);
-        let ancestors = self.ancestors(device);
-        ancestors.gateways_for(name.as_ref()).map(ToString::to_string).collect()
+    fn gateways_for(&self, name: &str) -> Vec<String> {
+        let IdentityId { device, module } = identity(name);
+        let ancestors = self.ancestors(device.as_str());
+        ancestors.gateways_for(module.as_ref()).map(ToString::to_string).collect()
     }
 }
 
@@ -138,7 +124,7 @@ fn broken_chain_disconnects_everything_below() {
         assert_eq!(registry.gateways_for("leaf2"), gateways, "{changed}");
     }
     let mut registry = Registry::new();
-    registry.0.remove(&id("gw2"));
+    registry.0.remove(&device_id("gw2"));
     assert!(registry.gateways_for("leaf2").is_empty());
 }
 
@@ -160,7 +146,7 @@ fn circles_and_long_chains_end() {
 fn path_through_a_gateway_is_found() {
     let mut registry = Registry::new();
     let passes = |registry: &Registry, device: &str, edge: &str, gateway: &str| {
-        registry.ancestors(device).has_path_through(&id(edge), &id(gateway))
+        registry.ancestors(device).has_path_through(&device_id(edge), &device_id(gateway))
     };
     for (device, edge, gateway, expected) in [
         ("gw1", "gw1", "gw1", true),
@@ -219,7 +205,7 @@ fn signers_are_found_by_scope() {
 fn missing_runtime_modules_are_created() {
     let gw1 = device("gw1", None);
     let missing = |modules: &[ModuleIdentity]| {
-        runtime_modules(&gw1, modules, false, &fresh("7"))
+        runtime_modules(&gw1, modules, false, &fresh(7))
             .map(|made| made.iter().map(|module| module.id.to_string()).collect::<Vec<_>>())
     };
     assert_eq!(missing(&[]), Ok(vec![EDGE_AGENT.into(), EDGE_HUB.into()]));
@@ -234,7 +220,7 @@ fn missing_runtime_modules_are_created() {
 #[test]
 fn existing_runtime_modules_are_replaced_when_a_device_becomes_a_gateway() {
     let planted = [module_of("gw1", EDGE_HUB), module_of("gw1", "m")];
-    let made = runtime_modules(&device("gw1", None), &planted, true, &fresh("7")).unwrap();
+    let made = runtime_modules(&device("gw1", None), &planted, true, &fresh(7)).unwrap();
     let made: Vec<_> = made.iter().map(|m| (m.id.as_str(), &m.authentication)).collect();
     let none = Authentication::None;
     assert_eq!(made, [(EDGE_AGENT, &none), (EDGE_HUB, &none)]);
@@ -242,7 +228,7 @@ fn existing_runtime_modules_are_replaced_when_a_device_becomes_a_gateway() {
 
 /// Offers all devices and modules of the registry to each page, until the scope ends.
 fn pages(registry: &Registry, edge: &str, from: &str, size: usize) -> Vec<Vec<String>> {
-    let edge = registry.0[&id(edge)].clone();
+    let edge = registry.0[&device_id(edge)].clone();
     let mut at = ScopePosition::parse(from).unwrap();
     let mut pages = Vec::new();
     loop {

@@ -11,5 +11,5 @@ pub fn delete(
     precondition: &IfMatch,
 ) -> Result<(), HubError> {
     let existing = existing.ok_or_else(|| HubError::DeviceNotFound(id.as_str().to_owned()))?;
-    precondition.check(existing)
+    precondition.check_tag(&existing.etag)
 }

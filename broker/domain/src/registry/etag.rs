@@ -1,7 +1,6 @@
 //! ETags in requests (service-protocols.md 2.1, RFC 9110 13.1.1).
 
 use crate::HubError;
-use crate::device::DeviceIdentity;
 
 /// The condition for the ETag of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,11 +29,6 @@ impl IfMatch {
             }
         }
         Self::Tags(tags)
-    }
-
-    /// Checks the ETag of a device identity.
-    pub fn check(&self, current: &DeviceIdentity) -> Result<(), HubError> {
-        self.check_tag(&current.etag)
     }
 
     /// Checks the current ETag, without quotes.

@@ -4,7 +4,6 @@
 //! store the same record.
 
 pub mod bulk;
-pub mod create;
 pub mod delete;
 pub mod etag;
 pub mod import;
@@ -14,12 +13,10 @@ pub mod request;
 pub mod scope;
 #[cfg(test)]
 mod tests;
-pub mod update;
 
 use crate::HubError;
 use crate::device::DeviceIdentity;
 
-pub use create::create;
 pub use delete::delete;
 pub use etag::IfMatch;
 pub use import::{
@@ -28,7 +25,6 @@ pub use import::{
 pub use module::{ModuleRequest, PutModule, module_name, put_module};
 pub use regenerate::{PolicyKey, RegenerateRequest, RotatedKeys};
 pub use request::{AuthenticationRequest, DeviceRequest, Fresh, write_members};
-pub use update::update;
 
 /// Whether an identity must exist when it is created or updated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,15 +47,20 @@ pub struct PutDevice {
     pub fresh: Fresh,
 }
 
-/// The device identity after the change.
+/// The device identity after the change. An update replaces the mutable fields and keeps the generation id. It fails if
+/// the device does not exist (404, with any condition), or if the ETag does not match.
 pub fn put(existing: Option<&DeviceIdentity>, put: &PutDevice) -> Result<DeviceIdentity, HubError> {
     let PutDevice { mode, request, fresh } = put;
+    request.validate()?;
     match (mode, existing) {
-        (PutMode::Create, _) | (PutMode::CreateOrUpdate(_), None) => {
-            create(existing, request, fresh)
+        (PutMode::Create, Some(_)) => {
+            return Err(HubError::DeviceAlreadyExists(request.id.to_string()));
         }
-        (PutMode::Update(precondition), _) | (PutMode::CreateOrUpdate(precondition), Some(_)) => {
-            update(existing, precondition, request, fresh)
+        (PutMode::Update(_), None) => return Err(HubError::DeviceNotFound(request.id.to_string())),
+        (PutMode::Create | PutMode::CreateOrUpdate(_), None) => {}
+        (PutMode::Update(precondition) | PutMode::CreateOrUpdate(precondition), Some(existing)) => {
+            precondition.check_tag(&existing.etag)?;
         }
     }
+    Ok(request.apply(existing, fresh))
 }

@@ -2,11 +2,10 @@
 
 use crate::device::{DeviceIdentity, ModuleIdentity};
 use crate::edge::is_runtime_module;
-use crate::error::{HubError, refuse};
+use crate::error::{HubError, check_chars};
 use crate::ids::{DeviceId, ModuleId};
 use crate::limits::{MANAGED_BY_CHARS_MAX, MODULES_MAX};
 use crate::registry::PutMode;
-use crate::registry::create::authentication;
 use crate::registry::request::{AuthenticationRequest, Fresh};
 
 /// The fields of a module that clients can set. An update replaces all of them, except for a missing `managedBy`.
@@ -32,11 +31,7 @@ pub struct PutModule {
 impl ModuleRequest {
     pub fn validate(&self) -> Result<(), HubError> {
         let managed_by = self.managed_by.as_deref().unwrap_or_default();
-        if managed_by.chars().count() > MANAGED_BY_CHARS_MAX {
-            return refuse(format!(
-                "managedBy too long, the maximum is {MANAGED_BY_CHARS_MAX} characters"
-            ));
-        }
+        check_chars("managedBy", managed_by, MANAGED_BY_CHARS_MAX)?;
         self.authentication.validate()
     }
 }
@@ -70,7 +65,7 @@ pub fn put_module(
             id: request.id.clone(),
             generation: fresh.generation.clone(),
             etag: fresh.etag.clone(),
-            authentication: authentication(None, &request.authentication, &fresh.keys),
+            authentication: request.authentication.apply(None, &fresh.keys),
             managed_by: request.managed_by.clone(),
             created: fresh.now,
         }),
@@ -79,7 +74,7 @@ pub fn put_module(
             let current = Some(&existing.authentication);
             Ok(ModuleIdentity {
                 etag: fresh.etag.clone(),
-                authentication: authentication(current, &request.authentication, &fresh.keys),
+                authentication: request.authentication.apply(current, &fresh.keys),
                 managed_by: request.managed_by.clone().or_else(|| existing.managed_by.clone()),
                 ..existing.clone()
             })

@@ -4,11 +4,10 @@ use serde_json::json;
 
 use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceIdentity, DeviceStatus, GroupTag, Thumbprints};
-use crate::error::{HubError, refuse, truncate};
+use crate::error::{HubError, check_chars, refuse, truncate};
 use crate::ids::DeviceId;
 use crate::json::{Fields, Members};
 use crate::limits::{PARENT_SCOPES_MAX, RECORD_TEXT_BYTES_MAX, STATUS_REASON_CHARS_MAX};
-use crate::registry::create::authentication;
 use crate::registry::scope::scopes;
 use crate::time::UnixMs;
 use crate::twin::Object;
@@ -92,6 +91,32 @@ impl AuthenticationRequest {
             Self::CertificateAuthority | Self::None => Ok(()),
         }
     }
+
+    /// The authentication of an identity after a request. Empty keys are replaced with the current ones, or with new
+    /// ones if there are none: the Node SDK sends empty keys when it changes only the status.
+    pub(super) fn apply(
+        &self,
+        current: Option<&Authentication>,
+        fresh: &SymmetricKeys,
+    ) -> Authentication {
+        match self {
+            Self::Sas(keys) => {
+                let defaults =
+                    if let Some(Authentication::Sas(keys)) = current { keys } else { fresh };
+                Authentication::Sas(SymmetricKeys {
+                    primary: key_or(&keys.primary, &defaults.primary),
+                    secondary: key_or(&keys.secondary, &defaults.secondary),
+                })
+            }
+            Self::SelfSigned(thumbprints) => Authentication::SelfSigned(thumbprints.clone()),
+            Self::CertificateAuthority => Authentication::CertificateAuthority,
+            Self::None => Authentication::None,
+        }
+    }
+}
+
+fn key_or(key: &str, default: &str) -> String {
+    if key.is_empty() { default } else { key }.to_owned()
 }
 
 impl Default for AuthenticationRequest {
@@ -196,7 +221,7 @@ impl DeviceRequest {
             status_updated: existing.and_then(|device| {
                 if device.status == self.status { device.status_updated } else { Some(fresh.now) }
             }),
-            authentication: authentication(current, &self.authentication, &fresh.keys),
+            authentication: self.authentication.apply(current, &fresh.keys),
             iot_edge: self.iot_edge,
             device_scope,
             parent_scopes,
@@ -207,11 +232,7 @@ impl DeviceRequest {
 
     pub fn validate(&self) -> Result<(), HubError> {
         let reason = self.status_reason.as_deref().unwrap_or_default();
-        if reason.chars().count() > STATUS_REASON_CHARS_MAX {
-            return refuse(format!(
-                "statusReason too long, the maximum is {STATUS_REASON_CHARS_MAX} characters"
-            ));
-        }
+        check_chars("statusReason", reason, STATUS_REASON_CHARS_MAX)?;
         if self.parent_scopes.len() > PARENT_SCOPES_MAX {
             return refuse(format!("parentScopes must have at most {PARENT_SCOPES_MAX} element"));
         }

@@ -55,11 +55,10 @@ pub(super) fn scopes(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::SymmetricKeys;
-    use crate::registry::{Fresh, IfMatch, create, update};
-    use crate::time::UnixMs;
+    use crate::registry::{IfMatch, PutDevice, PutMode, put};
+    use crate::test_values::fresh;
 
-    const OWN: &str = "ms-azure-iot-edge://d-g1";
+    const OWN: &str = "ms-azure-iot-edge://d-generation1";
     const PARENT: &str = "ms-azure-iot-edge://p-g0";
 
     /// A request: whether it is an edge device, `deviceScope` with `-` for none, and `parentScopes`.
@@ -78,17 +77,9 @@ mod tests {
     fn check(puts: &[Scopes<'_>], scope: Option<&str>, parents: &[&str]) {
         let mut device = None;
         for (number, asked) in (1..).zip(puts) {
-            let fresh = Fresh {
-                generation: format!("g{number}"),
-                etag: format!("e{number}"),
-                keys: SymmetricKeys { primary: String::new(), secondary: String::new() },
-                now: UnixMs(number),
-            };
-            let request = request(*asked);
-            device = Some(match &device {
-                None => create(None, &request, &fresh).unwrap(),
-                Some(device) => update(Some(device), &IfMatch::Any, &request, &fresh).unwrap(),
-            });
+            let mode = PutMode::CreateOrUpdate(IfMatch::Any);
+            let change = PutDevice { mode, request: request(*asked), fresh: fresh(number) };
+            device = Some(put(device.as_ref(), &change).unwrap());
         }
         let device = device.unwrap();
         assert_eq!(device.device_scope.as_deref(), scope, "{puts:?}");

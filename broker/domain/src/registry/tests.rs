@@ -2,6 +2,7 @@ use super::*;
 use crate::auth::SymmetricKeys;
 use crate::device::{Authentication, DeviceStatus, Thumbprints};
 use crate::ids::DeviceId;
+use crate::test_values::{fresh, keys};
 use crate::time::UnixMs;
 
 /// The shortest and the longest key: 16 and 64 bytes.
@@ -9,25 +10,25 @@ const KEY_16: &str = "MDEyMzQ1Njc4OWFiY2RlZg==";
 const KEY_64: &str =
     "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWYwMTIzNDU2Nzg5YWJjZGVmMDEyMzQ1Njc4OWFiY2RlZg==";
 
-fn keys(primary: &str, secondary: &str) -> SymmetricKeys {
-    SymmetricKeys { primary: primary.into(), secondary: secondary.into() }
-}
-
 fn request() -> DeviceRequest {
     DeviceRequest::new(DeviceId::new("dev1").unwrap())
 }
 
-fn fresh(n: u64) -> Fresh {
-    Fresh {
-        generation: format!("generation{n}"),
-        etag: format!("etag{n}"),
-        keys: keys(&format!("primary{n}"), &format!("secondary{n}")),
-        now: UnixMs(n),
-    }
+fn create(request: &DeviceRequest) -> Result<DeviceIdentity, HubError> {
+    put(None, &PutDevice { mode: PutMode::Create, request: request.clone(), fresh: fresh(1) })
+}
+
+fn update(
+    device: &DeviceIdentity,
+    request: &DeviceRequest,
+    n: u64,
+) -> Result<DeviceIdentity, HubError> {
+    let mode = PutMode::Update(IfMatch::Any);
+    put(Some(device), &PutDevice { mode, request: request.clone(), fresh: fresh(n) })
 }
 
 fn existing() -> DeviceIdentity {
-    create(None, &request(), &fresh(1)).unwrap()
+    create(&request()).unwrap()
 }
 
 #[test]
@@ -50,7 +51,7 @@ fn only_empty_keys_are_generated() {
     ] {
         let request =
             DeviceRequest { authentication: AuthenticationRequest::Sas(given), ..request() };
-        assert_eq!(create(None, &request, &fresh(1)).unwrap().keys(), expected);
+        assert_eq!(create(&request).unwrap().keys(), expected);
     }
 }
 
@@ -111,7 +112,7 @@ fn update_replaces_the_mutable_fields() {
         device_scope: Some("ms-azure-iot-edge://dev1-1".into()),
         ..request()
     };
-    let updated = update(Some(&device), &IfMatch::Any, &request, &fresh(2)).unwrap();
+    let updated = update(&device, &request, 2).unwrap();
     assert_eq!(
         updated,
         DeviceIdentity {
@@ -125,7 +126,7 @@ fn update_replaces_the_mutable_fields() {
         },
         "keys that are not in the request stay unchanged"
     );
-    let again = update(Some(&updated), &IfMatch::Any, &request, &fresh(3)).unwrap();
+    let again = update(&updated, &request, 3).unwrap();
     assert_eq!(again.status_updated, Some(UnixMs(2)), "the status did not change");
 }
 
@@ -135,10 +136,10 @@ fn keys_are_deleted_and_generated_with_the_authentication_type() {
     let with =
         |authentication: AuthenticationRequest| DeviceRequest { authentication, ..request() };
     let selfsigned = with(AuthenticationRequest::SelfSigned(thumbprints.clone()));
-    let device = update(Some(&existing()), &IfMatch::Any, &selfsigned, &fresh(2)).unwrap();
+    let device = update(&existing(), &selfsigned, 2).unwrap();
     assert_eq!(device.authentication, Authentication::SelfSigned(thumbprints));
     assert_eq!(device.keys(), SymmetricKeys::default());
-    let device = update(Some(&device), &IfMatch::Any, &request(), &fresh(3)).unwrap();
+    let device = update(&device, &request(), 3).unwrap();
     assert_eq!(device.keys(), keys("primary3", "secondary3"));
 }
 
@@ -177,8 +178,8 @@ fn invalid_fields_are_refused() {
         ),
     ];
     for (request, good) in cases {
-        assert_eq!(create(None, &request, &fresh(1)).is_ok(), good, "{request:?}");
-        let updated = update(Some(&existing()), &IfMatch::Any, &request, &fresh(2));
+        assert_eq!(create(&request).is_ok(), good, "{request:?}");
+        let updated = update(&existing(), &request, 2);
         assert_eq!(updated.is_ok(), good, "{request:?}");
     }
 }

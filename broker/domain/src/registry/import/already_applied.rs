@@ -7,7 +7,7 @@ use super::{RegistryOperation, TwinImport};
 use crate::auth::SymmetricKeys;
 use crate::device::{DeviceIdentity, ModuleIdentity};
 use crate::limits::TwinLimits;
-use crate::registry::{Fresh, IfMatch, PutMode, PutModule, put_module, update};
+use crate::registry::{Fresh, IfMatch, PutMode, PutModule, put_module};
 use crate::time::UnixMs;
 use crate::twin::Twin;
 
@@ -29,15 +29,13 @@ impl RegistryOperation {
         limits: &TwinLimits,
         now: UnixMs,
     ) -> bool {
+        let twin_matches =
+            |twin: &TwinImport| twin.is_already_applied(found.twin.as_ref(), limits, now);
         match self {
             Self::PutDevice { request, twin, .. } => {
                 let Some(device) = &found.device else { return false };
-                let after =
-                    update(Some(device), &IfMatch::Any, request, &keep_etag(&device.etag, now));
-                after.is_ok_and(|after| after == *device)
-                    && twin
-                        .iter()
-                        .all(|twin| twin.is_already_applied(found.twin.as_ref(), limits, now))
+                let after = request.apply(Some(device), &keep_etag(&device.etag, now));
+                request.validate().is_ok() && after == *device && twin.iter().all(twin_matches)
             }
             Self::PutModule { request, twin, .. } => {
                 let Some(module) = &found.module else { return false };
@@ -47,16 +45,11 @@ impl RegistryOperation {
                     fresh: keep_etag(&module.etag, now),
                 };
                 let after = put_module(found.device.as_ref(), std::slice::from_ref(module), &put);
-                after.is_ok_and(|after| after == *module)
-                    && twin
-                        .iter()
-                        .all(|twin| twin.is_already_applied(found.twin.as_ref(), limits, now))
+                after.is_ok_and(|after| after == *module) && twin.iter().all(twin_matches)
             }
             Self::DeleteDevice { .. } => found.device.is_none(),
             Self::DeleteModule { .. } => found.module.is_none(),
-            Self::UpdateTwin { twin, .. } => {
-                twin.is_already_applied(found.twin.as_ref(), limits, now)
-            }
+            Self::UpdateTwin { twin, .. } => twin_matches(twin),
         }
     }
 }
