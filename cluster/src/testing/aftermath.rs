@@ -34,7 +34,7 @@ pub(super) fn crash_after_a_change<W: Workload>(sim: &mut Sim<W>) -> Result<(), 
     let away = nodes[1];
     sim.lose_disk(replaced);
     sim.restart(replaced)?;
-    sim.run_until(OPERATOR, |sim| sim.groups().all(|group| sim.leader(group).is_some()))?;
+    sim.run_until(OPERATOR, Sim::has_leaders)?;
     settle(sim)?;
     all.iter().for_each(|node| sim.crash(*node, CrashKind::PowerCut));
     for node in all.into_iter().filter(|node| *node != away) {
@@ -55,13 +55,10 @@ pub(super) fn roll_back<W: Workload>(sim: &mut Sim<W>) -> Result<(), String> {
     // Writes until the other nodes have flushed a log position of `node` that is newer than the copy.
     for round in 0..44 {
         if round == 40 {
-            let all = sim.node_ids();
-            sim.network.isolate(late, all, false);
+            sim.isolate(late);
         }
         for group in sim.groups() {
-            if let Some(leader) = sim.leader(group) {
-                sim.propose(leader, group);
-            }
+            sim.propose_at_leader(group);
         }
         sim.run_for(SECOND / 4)?;
     }

@@ -139,9 +139,13 @@ impl<W: Workload> Chaos<W> {
                     sim.schedule_restart(node, delay);
                 }
             }
-            4 => sim.network.isolate(leader, others.into_iter(), false),
-            5 => sim.network.isolate(node, others.into_iter(), false),
-            6 => sim.network.isolate(node, others.into_iter(), true),
+            4 => sim.isolate(leader),
+            5 => sim.isolate(node),
+            6 => {
+                for other in others.into_iter().filter(|other| *other != node) {
+                    sim.network.cut(node, other);
+                }
+            }
             7..10 => {
                 sim.network.heal();
                 sim.crash_in_write = 0.0;
@@ -243,10 +247,7 @@ impl<W: Workload> Chaos<W> {
             wait_until_replicated(sim, group)?;
         }
         for group in sim.groups() {
-            let Some(leader) = sim.leader(group) else { return Err("a leader was lost".into()) };
-            let Some(status) = sim.status(leader, group) else {
-                return Err("a leader died".into());
-            };
+            let status = sim.leader_status(group).ok_or("a leader was lost")?;
             let count = sim.acknowledged_commands(group).len();
             for member in status.members.replicas() {
                 sim.check_acknowledged(node_index(member.node()), group, count)?;
@@ -268,9 +269,7 @@ fn finish_clients<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Result<(), S
         if sim.now > end {
             return Err(format!("the clients of group {} never come to rest", group.0));
         }
-        if let Some(leader) = sim.leader(group) {
-            sim.propose(leader, group);
-        }
+        sim.propose_at_leader(group);
         sim.run_until(SECOND, |sim| sim.pending_commands() == 0)?;
         // Time must pass in any case.
         sim.run_for(MS)?;
@@ -313,8 +312,7 @@ fn wait_until_replicated<W: Workload>(sim: &mut Sim<W>, group: GroupId) -> Resul
 
 /// Whether all members of a group have applied everything.
 fn is_caught_up<W: Workload>(sim: &Sim<W>, group: GroupId) -> bool {
-    let Some(leader) = sim.leader(group) else { return false };
-    let Some(status) = sim.status(leader, group) else { return false };
+    let Some(status) = sim.leader_status(group) else { return false };
     status.applied == status.last_index
         && status.members.replicas().all(|member| {
             sim.status(member.node(), group).is_some_and(|other| {

@@ -40,7 +40,6 @@ struct Directory {
     failing_writes: u64,
     /// Error code of the failing writes.
     write_error: i32,
-    syncs: u64,
 }
 
 #[derive(Default)]
@@ -65,7 +64,6 @@ impl SimDisk {
             failing_syncs: 0,
             failing_writes: 0,
             write_error: libc::EIO,
-            syncs: 0,
         })))
     }
 
@@ -79,23 +77,15 @@ impl SimDisk {
         for name in names {
             let now = directory.files.get(&name);
             let before = directory.durable.get(&name);
-            let same = match (now, before) {
-                (Some(now), Some(before)) => Arc::ptr_eq(now, before),
-                (Some(_), None) | (None, Some(_)) | (None, None) => false,
-            };
+            let same = now.zip(before).is_some_and(|(now, before)| Arc::ptr_eq(now, before));
             let kept = if same || rng.random_bool(0.5) { now } else { before };
             if let Some(content) = kept {
                 let mut torn = content.lock();
                 torn.tear(&mut rng);
-                let bytes = torn.durable.clone();
-                left.insert(
-                    name,
-                    Content { live: bytes.clone(), durable: bytes, unsynced: BTreeSet::new() },
-                );
+                left.insert(name, Content::synced(torn.durable.clone()));
             }
         }
-        directory.files =
-            left.into_iter().map(|(name, content)| (name, Arc::new(Mutex::new(content)))).collect();
+        directory.files = left;
         directory.durable = directory.files.clone();
         directory.generation += 1;
         directory.failing_syncs = 0;
@@ -144,11 +134,6 @@ impl SimDisk {
         directory.write_error = libc::ENOSPC;
     }
 
-    /// Successful file syncs so far.
-    pub fn syncs(&self) -> u64 {
-        self.0.lock().syncs
-    }
-
     /// A file as a reader sees it now.
     pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
         self.0.lock().files.get(name).map(|content| content.lock().live.clone())
@@ -157,8 +142,7 @@ impl SimDisk {
     /// Replaces the content of a file durably. Tests use it to damage files.
     pub fn set_contents(&self, name: &str, bytes: Vec<u8>) {
         let mut directory = self.0.lock();
-        let content = Content { live: bytes.clone(), durable: bytes, unsynced: BTreeSet::new() };
-        let content = Arc::new(Mutex::new(content));
+        let content = Content::synced(bytes);
         directory.files.insert(name.to_owned(), content.clone());
         directory.durable.insert(name.to_owned(), content);
     }
@@ -197,12 +181,20 @@ impl Directory {
             self.failing_syncs -= 1;
             return Err(io::Error::from_raw_os_error(libc::EIO));
         }
-        self.syncs += 1;
         Ok(())
     }
 }
 
 impl Content {
+    /// A file whose bytes are all durable.
+    fn synced(bytes: Vec<u8>) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self {
+            live: bytes.clone(),
+            durable: bytes,
+            unsynced: BTreeSet::new(),
+        }))
+    }
+
     fn write(&mut self, offset: u64, bytes: &[u8]) {
         let end = offset as usize + bytes.len();
         if end > self.live.len() {

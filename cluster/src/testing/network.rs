@@ -47,21 +47,6 @@ impl Network {
         self.cut(other, one);
     }
 
-    /// Separates a node from all others, in both directions or one.
-    pub fn isolate(
-        &mut self,
-        node: NodeId,
-        others: impl Iterator<Item = NodeId>,
-        outbound_only: bool,
-    ) {
-        for other in others.filter(|other| *other != node) {
-            self.cut(node, other);
-            if !outbound_only {
-                self.cut(other, node);
-            }
-        }
-    }
-
     /// Ends all network partitions. Losses and delays continue.
     pub fn heal(&mut self) {
         self.cut.clear();

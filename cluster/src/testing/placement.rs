@@ -34,8 +34,7 @@ impl<W: Workload> Sim<W> {
 
     /// Whether exactly the wanted nodes have replicas, all of them voters with their data.
     pub fn is_placed(&self, group: GroupId) -> bool {
-        let status = self.leader(group).and_then(|leader| self.status(leader, group));
-        let Some(GroupStatus { members, .. }) = status else { return false };
+        let Some(GroupStatus { members, .. }) = self.leader_status(group) else { return false };
         let nodes: BTreeSet<NodeId> = members.voters.iter().map(|voter| voter.node()).collect();
         members.outgoing.is_empty()
             && members.learners.is_empty()
@@ -46,8 +45,8 @@ impl<W: Workload> Sim<W> {
     /// Whether the replicas are placed and have their configuration on disk, so that any majority can continue after a
     /// crash.
     pub fn is_settled(&self, group: GroupId) -> bool {
-        let status = self.leader(group).and_then(|leader| self.status(leader, group));
-        self.is_placed(group) && status.is_some_and(|status| status.unsettled.is_empty())
+        self.is_placed(group)
+            && self.leader_status(group).is_some_and(|status| status.unsettled.is_empty())
     }
 
     /// Whether a replica still exists, on a running node or on the disk of a dead one.
@@ -65,8 +64,7 @@ impl<W: Workload> Sim<W> {
     /// data.
     pub fn may_lose_disk(&self) -> bool {
         self.groups().all(|group| {
-            let status = self.leader(group).and_then(|leader| self.status(leader, group));
-            status.is_some_and(|GroupStatus { members, .. }| {
+            self.leader_status(group).is_some_and(|GroupStatus { members, .. }| {
                 members.outgoing.is_empty()
                     && members.voters.len() >= 3
                     && members.voters.iter().all(|voter| self.has_replica(*voter, group))

@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 use super::checkers::Checkers;
 use super::network::Network;
 use super::placement::Placement;
-use super::sim_event::{Request, SimEvent};
+use super::sim_event::{Request, Scheduled, SimEvent};
 use super::sim_node::{CrashKind, SimNode};
 use super::workload::Workload;
 use crate::log::{LogError, LogStore};
@@ -90,7 +90,7 @@ pub struct Sim<W: Workload> {
     pub crash_in_write: f64,
     pub(super) nodes: Vec<SimNode<W::Machine>>,
     pub(super) workload: W,
-    events: BTreeMap<(u64, u64), (u64, SimEvent)>,
+    events: BTreeMap<(u64, u64), Scheduled>,
     next_event: u64,
     pub(super) placement: Placement,
     pub(super) checkers: Checkers,
@@ -179,24 +179,23 @@ impl<W: Workload> Sim<W> {
 
     pub(super) fn schedule(&mut self, delay: u64, node: usize, event: SimEvent) {
         let generation = self.nodes[node].generation;
-        self.events.insert((self.now + delay, self.next_event), (generation, event));
+        self.events
+            .insert((self.now + delay, self.next_event), Scheduled { node, generation, event });
         self.next_event += 1;
     }
 
     /// Schedules a request for the moment at which a paused node resumes.
     pub(super) fn schedule_request(&mut self, node: usize, request: Request) {
         let SimNode { generation, paused_until, .. } = self.nodes[node];
-        self.events.insert(
-            (paused_until, self.next_number),
-            (generation, SimEvent::Request(node, request)),
-        );
+        let event = SimEvent::Request(request);
+        self.events.insert((paused_until, self.next_number), Scheduled { node, generation, event });
     }
 
     pub(super) fn schedule_poll(&mut self, node: usize) {
         if !self.nodes[node].is_poll_scheduled {
             self.nodes[node].is_poll_scheduled = true;
             let delay = self.rng.random_range(0..POLL_DELAY_MAX);
-            self.schedule(delay, node, SimEvent::Poll(node));
+            self.schedule(delay, node, SimEvent::Poll);
         }
     }
 
@@ -204,7 +203,7 @@ impl<W: Workload> Sim<W> {
         if !self.nodes[node].are_snapshots_scheduled {
             self.nodes[node].are_snapshots_scheduled = true;
             let delay = self.rng.random_range(0..20 * POLL_DELAY_MAX);
-            self.schedule(delay, node, SimEvent::PollSnapshots(node));
+            self.schedule(delay, node, SimEvent::PollSnapshots);
         }
     }
 
@@ -214,61 +213,61 @@ impl<W: Workload> Sim<W> {
         let seed = self.rng.random();
         if !self.nodes[node].start(groups, |group| self.workload.machine(group, defects), seed)? {
             // An operator tries again.
-            self.schedule(RESTART_DELAY, node, SimEvent::Restart(node));
+            self.schedule(RESTART_DELAY, node, SimEvent::Restart);
             return Ok(());
         }
         self.nodes[node].ticked_at = self.now;
         let first = self.rng.random_range(1..self.nodes[node].tick);
-        self.schedule(first, node, SimEvent::Tick(node));
+        self.schedule(first, node, SimEvent::Tick);
         self.schedule_poll(node);
         Ok(())
     }
 
     fn step(&mut self) -> Result<(), String> {
-        let Some(((at, order), (generation, event))) = self.events.pop_first() else {
+        let Some(((at, order), Scheduled { node, generation, event })) = self.events.pop_first()
+        else {
             return Ok(());
         };
         self.now = at;
-        let node = event.node();
         let paused_until = self.nodes[node].paused_until;
-        if paused_until > at && !matches!(event, SimEvent::Restart(_)) {
+        if paused_until > at && !matches!(event, SimEvent::Restart) {
             // Postpones the event until the node resumes. New numbers keep the order of the postponed events.
             let order = if order < 1 << 32 { order } else { self.next_event };
             self.next_event += 1;
-            self.events.insert((paused_until, order), (generation, event));
+            self.events.insert((paused_until, order), Scheduled { node, generation, event });
             return Ok(());
         }
         let is_alive = self.nodes[node].generation == generation && self.nodes[node].is_up();
         match event {
-            SimEvent::Deliver { to, envelope } => self.deliver(to, envelope),
-            SimEvent::Restart(node) => self.restart(NodeId(node as u64 + 1))?,
+            SimEvent::Deliver(envelope) => self.deliver(node, envelope),
+            SimEvent::Restart => self.restart(NodeId(node as u64 + 1))?,
             // The event was scheduled before a crash of the node.
             _ if !is_alive => {}
-            SimEvent::Request(node, request) => self.request(node, request),
-            SimEvent::Tick(node) => self.tick(node),
-            SimEvent::Poll(node) => {
+            SimEvent::Request(request) => self.request(node, request),
+            SimEvent::Tick => self.tick(node),
+            SimEvent::Poll => {
                 (1, node, at).hash(&mut self.trace);
                 self.nodes[node].is_poll_scheduled = false;
                 self.poll(node)?;
             }
-            SimEvent::PollSnapshots(node) => {
+            SimEvent::PollSnapshots => {
                 self.nodes[node].are_snapshots_scheduled = false;
                 self.poll_snapshots(node)?;
             }
-            SimEvent::PowerCut(node) => {
+            SimEvent::PowerCut => {
                 let id = self.nodes[node].id;
                 self.crash(id, CrashKind::PowerCut);
                 let longest = if self.rng.random_bool(0.3) { 2_000_000 } else { 20_000 };
                 let delay = self.rng.random_range(0..longest);
                 self.schedule_restart(id, delay);
             }
-            SimEvent::Unreachable { node, peer } => {
+            SimEvent::Unreachable(peer) => {
                 if let Some(engine) = self.nodes[node].engine.as_mut() {
                     engine.on_unreachable(peer);
                 }
             }
-            SimEvent::Written(node, request) => self.finish_write(node, request)?,
-            SimEvent::Flushed(node, early) => {
+            SimEvent::Written(request) => self.finish_write(node, request)?,
+            SimEvent::Flushed(early) => {
                 let node_state = &mut self.nodes[node];
                 let result = early.unwrap_or_else(|| node_state.store().flush());
                 if let Some(engine) = node_state.engine.as_mut() {
@@ -276,7 +275,7 @@ impl<W: Workload> Sim<W> {
                 }
                 self.schedule_poll(node);
             }
-            SimEvent::Compact(node, groups) => {
+            SimEvent::Compact(groups) => {
                 if let Some(log) = &self.nodes[node].log {
                     for (group, index) in groups {
                         // The replica may have been removed meanwhile.
@@ -321,7 +320,7 @@ impl<W: Workload> Sim<W> {
             snapshots.tick();
             state.store().maintain();
         }
-        self.schedule(self.nodes[node].tick, node, SimEvent::Tick(node));
+        self.schedule(self.nodes[node].tick, node, SimEvent::Tick);
         self.schedule_poll(node);
         self.schedule_snapshots(node);
     }

@@ -42,10 +42,10 @@ impl<W: Workload> Sim<W> {
                 && self.rng.random_bool(self.crash_in_write)
             {
                 let crash = self.rng.random_range(0..delay + 2_000);
-                self.schedule(crash, node, SimEvent::PowerCut(node));
+                self.schedule(crash, node, SimEvent::PowerCut);
             }
             self.nodes[node].writing = Some(request.clone());
-            self.schedule(delay, node, SimEvent::Written(node, request));
+            self.schedule(delay, node, SimEvent::Written(request));
         }
         self.send(node, out.messages)?;
         if out.flush {
@@ -53,11 +53,11 @@ impl<W: Workload> Sim<W> {
             // A flush covers at least the earlier writes, and may cover later ones.
             let is_early = self.rng.random_bool(0.5);
             let early = is_early.then(|| self.nodes[node].store().flush());
-            self.schedule(delay, node, SimEvent::Flushed(node, early));
+            self.schedule(delay, node, SimEvent::Flushed(early));
         }
         if !out.compact.is_empty() {
             let delay = self.rng.random_range(100..50_000);
-            self.schedule(delay, node, SimEvent::Compact(node, out.compact));
+            self.schedule(delay, node, SimEvent::Compact(out.compact));
         }
         if let Some(snapshots) = self.nodes[node].snapshots.as_mut()
             && !(out.fetch.is_empty() && out.delete.is_empty())
@@ -136,16 +136,12 @@ impl<W: Workload> Sim<W> {
                 continue;
             }
             if !self.network.has_room(id, to, bytes) {
-                self.schedule(1, node, SimEvent::Unreachable { node, peer: to });
+                self.schedule(1, node, SimEvent::Unreachable(to));
                 continue;
             }
             for delay in self.network.deliveries(id, to, bytes, &mut self.rng) {
                 let envelope = Envelope { sender, messages: vec![message.clone()] };
-                self.schedule(
-                    delay,
-                    node_index(to),
-                    SimEvent::Deliver { to: node_index(to), envelope },
-                );
+                self.schedule(delay, node_index(to), SimEvent::Deliver(envelope));
             }
         }
         Ok(())

@@ -90,6 +90,13 @@ impl<W: Workload> Sim<W> {
         node.paused_until = node.paused_until.max(until);
     }
 
+    /// Separates a node from all others.
+    pub fn isolate(&mut self, node: NodeId) {
+        for other in self.node_ids().filter(|other| *other != node) {
+            self.network.separate(node, other);
+        }
+    }
+
     /// Lets the clock of a node jump ahead.
     pub fn skip_time(&mut self, node: NodeId, ticks: u64) {
         self.nodes[node_index(node)].skipped_ticks = ticks;
@@ -103,6 +110,13 @@ impl<W: Workload> Sim<W> {
     /// Proposes one command at a node. Returns its number; `None` if the node is dead.
     pub fn propose(&mut self, node: NodeId, group: GroupId) -> Option<u64> {
         self.propose_in(node, group, None)
+    }
+
+    /// Proposes one command at the leader of a group, if there is one.
+    pub fn propose_at_leader(&mut self, group: GroupId) {
+        if let Some(leader) = self.leader(group) {
+            self.propose(leader, group);
+        }
     }
 
     /// Proposes a command that is valid only while the node leads in `term`.
@@ -208,7 +222,7 @@ impl<W: Workload> Sim<W> {
         let mut sender = self.sender(node_index(from));
         sender.node = from;
         let envelope = crate::partition::Envelope { sender, messages: vec![message] };
-        self.schedule(1, node_index(to), SimEvent::Deliver { to: node_index(to), envelope });
+        self.schedule(1, node_index(to), SimEvent::Deliver(envelope));
     }
 
     /// Makes the records of a group unreadable on one node.
@@ -264,11 +278,6 @@ impl<W: Workload> Sim<W> {
         events.set_capacity(Some(events.used() + bytes));
     }
 
-    /// Bytes of a node's segment files.
-    pub fn event_bytes(&self, node: NodeId) -> u64 {
-        self.nodes[node_index(node)].events.used()
-    }
-
     /// Tells a running node whether its disk space is low.
     pub fn set_space_low(&mut self, node: NodeId, is_low: bool) {
         if let Some(engine) = self.nodes[node_index(node)].engine.as_mut() {
@@ -299,6 +308,16 @@ impl<W: Workload> Sim<W> {
             .filter(|(_, leadership)| leadership.leading)
             .max_by_key(|(_, leadership)| leadership.term)
             .map(|(node, _)| node)
+    }
+
+    /// Whether every group has a leader.
+    pub fn has_leaders(&self) -> bool {
+        self.groups().all(|group| self.leader(group).is_some())
+    }
+
+    /// The status of a group on its leader.
+    pub fn leader_status(&self, group: GroupId) -> Option<GroupStatus> {
+        self.status(self.leader(group)?, group)
     }
 
     /// The status of a group on a running node.
@@ -335,6 +354,6 @@ impl<W: Workload> Sim<W> {
 
     /// Schedules a restart of a node after `delay` microseconds.
     pub fn schedule_restart(&mut self, node: NodeId, delay: u64) {
-        self.schedule(delay, node_index(node), SimEvent::Restart(node_index(node)));
+        self.schedule(delay, node_index(node), SimEvent::Restart);
     }
 }

@@ -4,41 +4,32 @@ use crate::machine::{GroupId, NodeId};
 use crate::partition::{Envelope, WriteRequest};
 use crate::storage::StorageError;
 
-/// An event on a node. The `usize` is the index of that node.
+/// An event in the queue of the simulator.
+pub(super) struct Scheduled {
+    /// Index of the node on which it happens.
+    pub(super) node: usize,
+    /// Generation of that node when the event was scheduled.
+    pub(super) generation: u64,
+    pub(super) event: SimEvent,
+}
+
+/// An event on a node.
 pub(super) enum SimEvent {
-    Request(usize, Request),
-    Tick(usize),
-    Poll(usize),
-    PollSnapshots(usize),
-    Deliver { to: usize, envelope: Envelope },
-    Unreachable { node: usize, peer: NodeId },
-    Written(usize, WriteRequest),
-    Flushed(usize, Option<Result<(), StorageError>>),
-    Compact(usize, Vec<(GroupId, u64)>),
-    PowerCut(usize),
-    Restart(usize),
+    Request(Request),
+    Tick,
+    Poll,
+    PollSnapshots,
+    Deliver(Envelope),
+    Unreachable(NodeId),
+    Written(WriteRequest),
+    Flushed(Option<Result<(), StorageError>>),
+    Compact(Vec<(GroupId, u64)>),
+    PowerCut,
+    Restart,
 }
 
 /// A request of a client that reached a paused node.
 pub(super) enum Request {
     Propose { group: GroupId, number: u64, term: Option<u64>, command: bytes::Bytes },
     Barrier { group: GroupId, number: u64 },
-}
-
-impl SimEvent {
-    pub(super) fn node(&self) -> usize {
-        match self {
-            Self::Request(node, _)
-            | Self::Tick(node)
-            | Self::Poll(node)
-            | Self::PollSnapshots(node)
-            | Self::Deliver { to: node, .. }
-            | Self::Unreachable { node, .. }
-            | Self::Written(node, _)
-            | Self::Flushed(node, _)
-            | Self::Compact(node, _)
-            | Self::PowerCut(node)
-            | Self::Restart(node) => *node,
-        }
-    }
 }

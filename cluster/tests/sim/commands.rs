@@ -81,11 +81,6 @@ impl Disks {
         }
         (answer, engine.status(GROUP).and_then(|status| status.failure))
     }
-
-    /// Loses the applied state, so that the next start applies the log again.
-    fn lose_state(&mut self, before: &MemoryStore) {
-        self.state = before.clone();
-    }
 }
 
 /// The log of a newer version, and the state before its last entry.
@@ -95,7 +90,8 @@ fn written_by_a_newer_version(version: Option<u16>) -> Disks {
     let before = MemoryStore::new();
     copy(&disks.state, &before);
     assert_eq!(disks.run(Machine::<2, 2>, version, Some(2)).0, Some(version.unwrap_or(2)));
-    disks.lose_state(&before);
+    // The next start applies the last entry again.
+    disks.state = before;
     disks
 }
 

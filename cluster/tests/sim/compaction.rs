@@ -4,7 +4,8 @@ use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, leader, until,
+    Cluster, GROUP, SECOND, acknowledge, await_agreement, await_catch_up, cluster, followers,
+    leader, until,
 };
 
 /// Size of a segment in the simulator.
@@ -23,17 +24,16 @@ fn log_is_bounded_although_nodes_restart_before_they_have_written_the_kept_bytes
     let no_flushes = SimOptions { flush_bytes: KEPT, flush_ticks: 10_000, ..SimOptions::default() };
     for options in [frequent_flushes, no_flushes] {
         let mut sim = cluster_with_large_commands(options);
-        let all: Vec<_> = sim.node_ids().collect();
         for _ in 0..25 {
             acknowledge(&mut sim, 30);
-            for node in all.clone() {
+            for node in sim.node_ids() {
                 sim.crash(node, CrashKind::Kill);
                 sim.restart(node).unwrap();
-                await_catch_up(&mut sim, &all);
+                await_agreement(&mut sim);
             }
         }
         sim.run_for(SECOND).unwrap();
-        for node in all {
+        for node in sim.node_ids() {
             let bytes = sim.log_bytes(node);
             assert!((KEPT..=KEPT + 3 * SEGMENT).contains(&bytes), "{bytes} bytes");
         }

@@ -6,7 +6,8 @@ use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, place, until,
+    Cluster, GROUP, SECOND, acknowledge, await_agreement, await_catch_up, await_failure, cluster,
+    followers, place_on_all_nodes, reconcile, short_log, until,
 };
 
 /// Proposes in all groups and waits until everything is acknowledged.
@@ -22,20 +23,13 @@ fn acknowledge_everywhere(sim: &mut Cluster, count: usize) {
 
 /// Replaces the failed replicas and compares all states.
 fn replace(sim: &mut Cluster) {
-    let all: Vec<_> = sim.node_ids().collect();
-    for group in sim.groups() {
-        sim.place(group, all.clone());
-    }
-    place(sim, &all);
-    for _ in 0..30 {
-        sim.reconcile();
-        sim.run_for(SECOND / 3).unwrap();
-    }
+    place_on_all_nodes(sim);
+    reconcile(sim, 30);
     for group in sim.groups() {
         assert!(sim.is_placed(group), "group {}", group.0);
     }
     acknowledge(sim, 5);
-    await_catch_up(sim, &all);
+    await_agreement(sim);
 }
 
 #[test]
@@ -63,9 +57,7 @@ fn table_that_is_damaged_while_the_node_runs_stops_only_one_replica() {
     let node = followers(&sim)[0];
     sim.damage_state(node, GROUP);
     acknowledge_everywhere(&mut sim, 3);
-    until(&mut sim, "the damage is noticed", |sim| {
-        sim.status(node, GROUP).is_some_and(|status| status.failure.is_some())
-    });
+    await_failure(&mut sim, node);
     assert!(sim.status(node, GroupId(0)).unwrap().failure.is_none());
     replace(&mut sim);
 }
@@ -82,10 +74,7 @@ fn leader_that_cannot_send_a_snapshot_hands_over_and_is_replaced() {
     sim.crash(empty, CrashKind::Kill);
     sim.lose_disk(empty);
     sim.restart(empty).unwrap();
-    for _ in 0..30 {
-        sim.reconcile();
-        sim.run_for(SECOND / 3).unwrap();
-    }
+    reconcile(&mut sim, 30);
     assert_ne!(sim.leader(GROUP), Some(damaged));
     replace(&mut sim);
     assert_ne!(sim.status(damaged, GROUP).unwrap().replica, replica);
@@ -93,9 +82,7 @@ fn leader_that_cannot_send_a_snapshot_hands_over_and_is_replaced() {
 
 #[test]
 fn snapshot_replaces_damaged_events_of_its_receiver() {
-    let options =
-        SimOptions { flush_bytes: 1 << 10, log_bytes_kept: 1 << 10, ..Default::default() };
-    let mut sim = cluster(4, options);
+    let mut sim = cluster(4, short_log());
     acknowledge(&mut sim, 20);
     let node = followers(&sim)[0];
     sim.run_for(10 * SECOND).unwrap();

@@ -11,7 +11,7 @@ use ironhub_cluster::testing::workload::EventLogWorkload;
 use rand::Rng;
 
 use crate::chaos::run;
-use crate::scenario::{Cluster, GROUP, SECOND};
+use crate::scenario::{Cluster, GROUP, SECOND, short_log};
 
 const MS: u64 = SECOND / 1_000;
 /// Part of the error with which the simulator reports different states at the same index.
@@ -52,8 +52,7 @@ fn cluster(seed: u64, options: SimOptions) -> Result<Cluster, String> {
 
 /// Waits for a leader of every group; the simulator checks that it has everything that was acknowledged.
 fn await_leaders(sim: &mut Cluster) -> Result<(), String> {
-    let is_led = |sim: &Cluster| sim.groups().all(|group| sim.leader(group).is_some());
-    if sim.run_until(30 * SECOND, is_led)? { Ok(()) } else { Err("no leader".into()) }
+    if sim.run_until(30 * SECOND, Cluster::has_leaders)? { Ok(()) } else { Err("no leader".into()) }
 }
 
 /// All nodes lose power as soon as a command is acknowledged.
@@ -102,8 +101,7 @@ fn power_cut_after_vote(seed: u64, defects: Defects) -> Result<(), String> {
 fn pause_and_resume(seed: u64, defects: Defects) -> Result<(), String> {
     let mut sim = cluster(seed, SimOptions { defects, ..SimOptions::default() })?;
     let old = sim.leader(GROUP).ok_or("no leader")?;
-    let all: Vec<NodeId> = sim.node_ids().collect();
-    sim.network.isolate(old, all.into_iter(), false);
+    sim.isolate(old);
     sim.pause(old, 6 * SECOND);
     sim.run_until(5 * SECOND, |sim| sim.leader(GROUP).is_some_and(|leader| leader != old))?;
     let new = sim.leader(GROUP).ok_or("no leader")?;
@@ -118,8 +116,7 @@ fn pause_and_resume(seed: u64, defects: Defects) -> Result<(), String> {
 fn read_at_a_deposed_leader(seed: u64, defects: Defects) -> Result<(), String> {
     let mut sim = cluster(seed, SimOptions { defects, ..SimOptions::default() })?;
     let old = sim.leader(GROUP).ok_or("no leader")?;
-    let all: Vec<NodeId> = sim.node_ids().collect();
-    sim.network.isolate(old, all.into_iter(), false);
+    sim.isolate(old);
     sim.run_until(5 * SECOND, |sim| sim.leader(GROUP).is_some_and(|leader| leader != old))?;
     let new = sim.leader(GROUP).ok_or("no leader")?;
     let before = sim.acknowledged_commands(GROUP).len();
@@ -131,13 +128,7 @@ fn read_at_a_deposed_leader(seed: u64, defects: Defects) -> Result<(), String> {
 
 /// A replica is brought up to date by snapshots while old rows are deleted and the sender restarts.
 fn snapshots_and_deletions(seed: u64, defects: Defects) -> Result<(), String> {
-    let options = SimOptions {
-        flush_bytes: 1 << 10,
-        log_bytes_kept: 1 << 10,
-        defects,
-        ..SimOptions::default()
-    };
-    let mut sim = cluster(seed, options)?;
+    let mut sim = cluster(seed, SimOptions { defects, ..short_log() })?;
     for _ in 0..4 {
         let leader = sim.leader(GROUP).ok_or("no leader")?;
         let away = sim.node_ids().find(|node| *node != leader).ok_or("no follower")?;
@@ -167,14 +158,7 @@ fn snapshots_and_deletions(seed: u64, defects: Defects) -> Result<(), String> {
 
 /// A replica fetches snapshots in parts of a few rows, while the sender changes the same rows.
 fn changes_during_a_snapshot(seed: u64, defects: Defects) -> Result<(), String> {
-    let options = SimOptions {
-        flush_bytes: 1 << 10,
-        log_bytes_kept: 1 << 10,
-        snapshot_bytes: 64,
-        defects,
-        ..SimOptions::default()
-    };
-    let mut sim = cluster(seed, options)?;
+    let mut sim = cluster(seed, SimOptions { snapshot_bytes: 64, defects, ..short_log() })?;
     let leader = sim.leader(GROUP).ok_or("no leader")?;
     let away = sim.node_ids().find(|node| *node != leader).ok_or("no follower")?;
     sim.crash(away, CrashKind::Kill);
@@ -188,9 +172,7 @@ fn changes_during_a_snapshot(seed: u64, defects: Defects) -> Result<(), String> 
 /// Proposes commands at the leader, one in each `interval`.
 fn write(sim: &mut Cluster, count: usize, interval: u64) -> Result<(), String> {
     for _ in 0..count {
-        if let Some(leader) = sim.leader(GROUP) {
-            sim.propose(leader, GROUP);
-        }
+        sim.propose_at_leader(GROUP);
         sim.run_for(interval)?;
     }
     Ok(())
@@ -214,148 +196,61 @@ fn power_cuts_of_a_slow_node(seed: u64, defects: Defects) -> Result<(), String> 
 }
 
 #[test]
-fn ack_before_sync_is_noticed() {
+fn writes_that_are_not_durable_are_noticed() {
     assert_noticed(Defect::AckBeforeSync, 10, power_cut_after_answer, "was acknowledged");
-}
-
-#[test]
-fn follower_ack_before_sync_is_noticed() {
     assert_noticed(Defect::FollowerAckBeforeSync, 20, power_cut_after_answer, "was acknowledged");
-}
-
-#[test]
-fn applying_twice_is_noticed() {
-    // The stored applied index lags behind the state by one round, and the rounds of the replicas differ.
-    assert_noticed(Defect::ApplyTwice, 5, random_faults, STATES_DIFFER);
-}
-
-#[test]
-fn ignoring_the_term_of_an_answer_is_noticed() {
-    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "was acknowledged");
-}
-
-#[test]
-fn dropping_entries_that_a_finished_write_commits_is_noticed() {
-    assert_noticed(Defect::DropAfterPersist, 5, random_faults, STATES_DIFFER);
-}
-
-#[test]
-fn assigning_a_sequence_number_again_is_noticed() {
-    assert_noticed(Defect::ReuseSequence, 5, random_faults, STATES_DIFFER);
-}
-
-#[test]
-fn vote_before_sync_is_noticed() {
-    assert_noticed(Defect::VoteBeforeSync, 400, power_cut_after_vote, "both lead");
-}
-
-#[test]
-fn forgotten_vote_is_noticed() {
-    assert_noticed(Defect::ForgetVote, 400, power_cut_after_vote, "both lead");
-}
-
-#[test]
-fn log_reset_before_the_state_is_flushed_is_noticed() {
     assert_noticed(Defect::LogBeforeState, 40, random_faults, "but the state is gone");
-}
-
-#[test]
-fn log_cut_ahead_of_flushed_state_is_noticed() {
     assert_noticed(Defect::CompactAhead, 20, power_cuts_of_a_slow_node, "entries are lost");
-}
-
-#[test]
-fn leading_before_everything_is_applied_is_noticed() {
-    assert_noticed(Defect::LeadBeforeApplied, 20, random_faults, "was acknowledged");
-}
-
-#[test]
-fn queue_that_survives_a_change_of_leader_is_noticed() {
-    assert_noticed(Defect::QueueSurvives, 40, random_faults, "commands are never answered");
-}
-
-#[test]
-fn read_without_a_quorum_is_noticed() {
-    let reason = "was acknowledged";
-    assert_noticed(Defect::ReadWithoutQuorum, 10, read_at_a_deposed_leader, reason);
-}
-
-#[test]
-fn lease_read_after_a_pause_is_noticed() {
-    assert_noticed(Defect::LeaseRead, 10, pause_and_resume, "was acknowledged");
-}
-
-#[test]
-fn former_leader_that_continues_after_a_pause_is_noticed() {
-    assert_noticed(Defect::LeadAfterPause, 10, pause_and_resume, "acts for group");
-}
-
-#[test]
-fn proposal_of_a_former_leadership_is_noticed() {
-    assert_noticed(Defect::AcceptOldTerm, 20, random_faults, "of a former leadership took effect");
-}
-
-#[test]
-fn trusted_new_disk_is_noticed() {
-    // The node bootstraps the group a second time, and votes for a leader that lacks acknowledged commands.
-    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "was acknowledged");
-}
-
-#[test]
-fn snapshot_of_several_views_is_noticed() {
-    assert_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, STATES_DIFFER);
-}
-
-#[test]
-fn old_rows_in_a_snapshot_are_noticed() {
-    assert_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, STATES_DIFFER);
-}
-
-#[test]
-fn trusted_partial_state_is_noticed() {
-    assert_noticed(Defect::TrustPartialState, 20, random_faults, STATES_DIFFER);
-}
-
-// The next three defects were chosen by a reviewer who had not seen the simulator.
-
-#[test]
-fn commitment_of_entries_that_differ_is_noticed() {
-    assert_noticed(Defect::CommitUnmatched, 20, random_faults, STATES_DIFFER);
-}
-
-#[test]
-fn unknown_outcome_reported_as_a_refusal_is_noticed() {
-    assert_noticed(Defect::GuessDropped, 40, random_faults, "took effect though it was refused");
-}
-
-#[test]
-fn snapshot_that_is_offered_only_once_is_noticed() {
-    assert_noticed(Defect::OfferOnce, 200, random_faults, "never agree");
-}
-
-#[test]
-fn membership_change_that_is_not_durable_is_noticed() {
     assert_noticed(Defect::ForgetMembers, 20, random_faults, "serves nobody");
-}
-
-#[test]
-fn announced_commit_of_entries_that_differ_is_noticed() {
-    assert_noticed(Defect::AnnounceUnmatched, 40, random_faults, STATES_DIFFER);
-}
-
-// `tests/storage/segments.rs` has all defects of segment files. These two show that the cluster has the files, too.
-
-#[test]
-fn applied_index_before_the_sync_of_segments_is_noticed() {
+    // `tests/storage/segments.rs` has all defects of segment files. These two show that the cluster has the files, too.
     assert_noticed(Defect::RecordsBeforeSegments, 20, power_cuts_of_a_slow_node, "segment file");
-}
-
-#[test]
-fn segment_file_without_a_durable_name_is_noticed() {
     assert_noticed(Defect::ForgetSegmentNames, 20, power_cuts_of_a_slow_node, "segment file");
 }
 
 #[test]
-fn trusted_old_disk_is_noticed() {
+fn votes_that_are_not_durable_are_noticed() {
+    assert_noticed(Defect::VoteBeforeSync, 400, power_cut_after_vote, "both lead");
+    assert_noticed(Defect::ForgetVote, 400, power_cut_after_vote, "both lead");
+}
+
+#[test]
+fn defects_in_applying_entries_are_noticed() {
+    // The stored applied index lags behind the state by one round, and the rounds of the replicas differ.
+    assert_noticed(Defect::ApplyTwice, 5, random_faults, STATES_DIFFER);
+    assert_noticed(Defect::DropAfterPersist, 5, random_faults, STATES_DIFFER);
+    assert_noticed(Defect::ReuseSequence, 5, random_faults, STATES_DIFFER);
+    assert_noticed(Defect::AnnounceUnmatched, 40, random_faults, STATES_DIFFER);
+}
+
+#[test]
+fn defects_at_a_change_of_leader_are_noticed() {
+    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "was acknowledged");
+    assert_noticed(Defect::LeadBeforeApplied, 20, random_faults, "was acknowledged");
+    assert_noticed(Defect::QueueSurvives, 40, random_faults, "commands are never answered");
+    assert_noticed(Defect::ReadWithoutQuorum, 10, read_at_a_deposed_leader, "was acknowledged");
+    assert_noticed(Defect::LeaseRead, 10, pause_and_resume, "was acknowledged");
+    assert_noticed(Defect::LeadAfterPause, 10, pause_and_resume, "acts for group");
+    assert_noticed(Defect::AcceptOldTerm, 20, random_faults, "of a former leadership took effect");
+}
+
+#[test]
+fn trusted_new_and_old_disks_are_noticed() {
+    // The node bootstraps the group a second time, and votes for a leader that lacks acknowledged commands.
+    assert_noticed(Defect::TrustNewDisk, 60, random_faults, "was acknowledged");
     assert_noticed(Defect::TrustOldDisk, 40, random_faults, "was acknowledged");
+}
+
+#[test]
+fn defects_of_snapshots_are_noticed() {
+    assert_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, STATES_DIFFER);
+    assert_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, STATES_DIFFER);
+    assert_noticed(Defect::TrustPartialState, 20, random_faults, STATES_DIFFER);
+}
+
+/// The reviewer had not seen the simulator.
+#[test]
+fn defects_that_a_reviewer_has_chosen_are_noticed() {
+    assert_noticed(Defect::CommitUnmatched, 20, random_faults, STATES_DIFFER);
+    assert_noticed(Defect::GuessDropped, 40, random_faults, "took effect though it was refused");
+    assert_noticed(Defect::OfferOnce, 200, random_faults, "never agree");
 }

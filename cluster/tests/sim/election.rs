@@ -1,6 +1,6 @@
 //! Elections and transfers of leadership.
 
-use crate::scenario::{GROUP, SECOND, acknowledge, cluster, followers, isolate, leader, until};
+use crate::scenario::{GROUP, SECOND, acknowledge, cluster, followers, leader, until};
 use ironhub_cluster::testing::sim::SimOptions;
 
 #[test]
@@ -17,7 +17,7 @@ fn silent_leader_is_replaced_within_two_seconds() {
         let old = leader(&sim);
         acknowledge(&mut sim, 3);
         // Its packets are dropped, so no broken connection reveals that it is gone.
-        isolate(&mut sim, old);
+        sim.isolate(old);
         let silent = sim.now;
         // The old leader still believes that it leads, but no longer in the newest term.
         until(&mut sim, "every group has another leader", |sim| {
@@ -50,8 +50,7 @@ fn leader_stays_although_its_followers_have_slow_disks() {
 fn leader_without_a_quorum_steps_down_and_refuses() {
     let mut sim = cluster(2, SimOptions::default());
     let old = leader(&sim);
-    let all: Vec<_> = sim.node_ids().collect();
-    sim.network.isolate(old, all.into_iter(), false);
+    sim.isolate(old);
     until(&mut sim, "it steps down", |sim| {
         sim.status(old, GROUP).is_some_and(|status| !status.leadership.leading)
     });
@@ -67,9 +66,8 @@ fn follower_that_was_cut_off_does_not_disturb_the_leader_when_it_returns() {
     let mut sim = cluster(3, SimOptions::default());
     let old = leader(&sim);
     let away = followers(&sim)[0];
-    let all: Vec<_> = sim.node_ids().collect();
     let term = sim.status(old, GROUP).unwrap().leadership.term;
-    sim.network.isolate(away, all.into_iter(), false);
+    sim.isolate(away);
     sim.run_for(20 * SECOND).unwrap();
     sim.network.heal();
     sim.run_for(5 * SECOND).unwrap();

@@ -9,35 +9,28 @@ use raft::eraftpb::{ConfState, Entry, Message, MessageType, Snapshot};
 use rand::Rng;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, isolate, leader,
-    place, until,
+    Cluster, GROUP, SECOND, acknowledge, await_agreement, await_catch_up, cluster, followers,
+    leader, place_on_all_nodes, reconcile, until,
 };
 
 #[test]
 fn nodes_lose_their_disks_one_after_the_other_and_no_write_is_lost() {
     let mut sim = cluster(3, SimOptions::default());
-    let all: Vec<_> = sim.node_ids().collect();
-    for node in all.clone() {
+    for node in sim.node_ids() {
         acknowledge(&mut sim, 20);
         let before = sim.status(node, GROUP).unwrap().replica;
         assert!(sim.may_lose_disk());
         sim.lose_disk(node);
         sim.run_for(3 * SECOND).unwrap();
         sim.restart(node).unwrap();
-        for group in sim.groups() {
-            sim.place(group, all.clone());
-        }
-        place(&mut sim, &all);
+        place_on_all_nodes(&mut sim);
         assert_ne!(sim.status(node, GROUP).unwrap().replica, before, "the replica id was reused");
         until(&mut sim, "the other groups have moved too", |sim| sim.leader(GROUP).is_some());
-        for _ in 0..100 {
-            sim.reconcile();
-            sim.run_for(SECOND / 3).unwrap();
-        }
+        reconcile(&mut sim, 100);
     }
     // Every disk is new by now.
     acknowledge(&mut sim, 5);
-    await_catch_up(&mut sim, &all);
+    await_agreement(&mut sim);
 }
 
 /// One disk is lost while the leader is away; the third node did not have the newest entries.
@@ -47,7 +40,7 @@ fn lose_disk_of_the_only_other_copy(defect: Option<Defect>) -> Result<(), String
     acknowledge(&mut sim, 5);
     let old = leader(&sim);
     let [wiped, away] = followers(&sim)[..] else { unreachable!("three nodes") };
-    isolate(&mut sim, away);
+    sim.isolate(away);
     acknowledge(&mut sim, 5);
     sim.crash(old, CrashKind::Kill);
     sim.lose_disk(wiped);
@@ -106,7 +99,7 @@ fn late_answer_of_a_former_replica_is_ignored() {
     let again = ReplicaId::new(moved, 1);
     sim.create(moved, GROUP, again);
     sim.run_for(SECOND / 10).unwrap();
-    isolate(&mut sim, moved);
+    sim.isolate(moved);
     sim.change_membership(lead, GROUP, &[MemberChange::AddLearner(again)]);
     until(&mut sim, "a member again", |sim| {
         sim.status(lead, GROUP).unwrap().members.contains(again)

@@ -3,9 +3,7 @@
 use ironhub_cluster::NodeId;
 use ironhub_cluster::testing::sim::SimOptions;
 
-use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, cluster, followers, isolate, leader, until,
-};
+use crate::scenario::{Cluster, GROUP, SECOND, acknowledge, cluster, followers, leader, until};
 
 fn leads_nothing(sim: &Cluster, node: NodeId) -> bool {
     sim.groups().all(|group| sim.leader(group).is_some_and(|leader| leader != node))
@@ -37,7 +35,7 @@ fn successor_is_a_node_that_has_the_log() {
         let mut sim = eight_groups(seed);
         let node = leader(&sim);
         let lagging = followers(&sim)[0];
-        isolate(&mut sim, lagging);
+        sim.isolate(lagging);
         acknowledge(&mut sim, 100);
         sim.set_draining(node, true);
         let start = sim.now;

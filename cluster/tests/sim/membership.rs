@@ -20,8 +20,7 @@ fn change(sim: &mut Cluster, changes: &[MemberChange]) {
 }
 
 fn voters(sim: &Cluster) -> Vec<ReplicaId> {
-    let status = sim.leader(GROUP).and_then(|leader| sim.status(leader, GROUP));
-    status
+    sim.leader_status(GROUP)
         .filter(|status| status.members.outgoing.is_empty())
         .map_or(Vec::new(), |status| status.members.voters.clone())
 }
@@ -122,9 +121,8 @@ fn any_majority_continues_after_a_change_of_replicas() {
             let away = nodes[(seed as usize + round) % 3];
             let others: Vec<NodeId> = sim.node_ids().filter(|node| *node != away).collect();
             others.iter().for_each(|node| sim.restart(*node).unwrap());
-            until(&mut sim, &format!("seed {seed}: a leader without node {}", away.0), |sim| {
-                sim.groups().all(|group| sim.leader(group).is_some())
-            });
+            let condition = format!("seed {seed}: a leader without node {}", away.0);
+            until(&mut sim, &condition, Cluster::has_leaders);
             acknowledge(&mut sim, 3);
             // The next change replaces the node that is away.
             sim.restart(away).unwrap();

@@ -4,23 +4,19 @@ use ironhub_cluster::NodeId;
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
 
-use crate::scenario::{Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, place, until};
-
-fn has_leaders(sim: &Cluster) -> bool {
-    sim.groups().all(|group| sim.leader(group).is_some())
-}
+use crate::scenario::{
+    Cluster, SECOND, acknowledge, await_agreement, await_failure, cluster, place_on_all_nodes,
+    reconcile, until,
+};
 
 /// Gives all groups replicas on all nodes.
 fn place_everywhere(sim: &mut Cluster) {
-    let all: Vec<NodeId> = sim.node_ids().collect();
-    sim.groups().for_each(|group| sim.place(group, all.clone()));
-    place(sim, &all);
+    place_on_all_nodes(sim);
     for _ in 0..200 {
         if sim.groups().all(|group| sim.is_placed(group)) {
             return;
         }
-        sim.reconcile();
-        sim.run_for(SECOND / 3).unwrap();
+        reconcile(sim, 1);
     }
     panic!("the replicas are never placed");
 }
@@ -34,7 +30,7 @@ fn last_replica_continues_alone_and_gets_new_peers() {
         place_everywhere(&mut sim);
         acknowledge(&mut sim, 10);
         let all: Vec<NodeId> = sim.node_ids().collect();
-        await_catch_up(&mut sim, &all);
+        await_agreement(&mut sim);
         let survivor = all[seed as usize % 3];
         sim.crash(survivor, CrashKind::PowerCut);
         for node in all.iter().filter(|node| **node != survivor) {
@@ -51,15 +47,15 @@ fn last_replica_continues_alone_and_gets_new_peers() {
         sim.recover(survivor).unwrap();
 
         sim.restart(survivor).unwrap();
-        until(&mut sim, "the survivor leads", has_leaders);
+        until(&mut sim, "the survivor leads", Cluster::has_leaders);
         acknowledge(&mut sim, 3);
         for node in &all {
             sim.restart(*node).unwrap();
         }
         place_everywhere(&mut sim);
-        await_catch_up(&mut sim, &all);
+        await_agreement(&mut sim);
         sim.crash(survivor, CrashKind::PowerCut);
-        until(&mut sim, "the new replicas continue without the survivor", has_leaders);
+        until(&mut sim, "the new replicas continue without the survivor", Cluster::has_leaders);
         acknowledge(&mut sim, 3);
     }
 }
@@ -70,7 +66,7 @@ fn old_copy_of_a_disk_continues_if_it_is_the_last_one() {
     let mut sim = cluster(1, SimOptions { groups: 2, ..SimOptions::default() });
     acknowledge(&mut sim, 5);
     let all: Vec<NodeId> = sim.node_ids().collect();
-    await_catch_up(&mut sim, &all);
+    await_agreement(&mut sim);
     let follows = |node: &&NodeId| sim.groups().all(|group| sim.leader(group) != Some(**node));
     let survivor = *all.iter().find(follows).unwrap();
     let copy = sim.copy_disk(survivor);
@@ -78,9 +74,7 @@ fn old_copy_of_a_disk_continues_if_it_is_the_last_one() {
     sim.run_for(10 * SECOND).unwrap();
     sim.roll_back(survivor, copy);
     sim.restart(survivor).unwrap();
-    until(&mut sim, "the old disk is noticed", |sim| {
-        sim.status(survivor, GROUP).is_some_and(|status| status.failure.is_some())
-    });
+    await_failure(&mut sim, survivor);
     sim.run_for(SECOND).unwrap();
     sim.crash(survivor, CrashKind::Kill);
     for node in all.iter().filter(|node| **node != survivor) {
@@ -88,6 +82,6 @@ fn old_copy_of_a_disk_continues_if_it_is_the_last_one() {
     }
     sim.recover(survivor).unwrap();
     sim.restart(survivor).unwrap();
-    until(&mut sim, "the survivor leads", has_leaders);
+    until(&mut sim, "the survivor leads", Cluster::has_leaders);
     acknowledge(&mut sim, 3);
 }

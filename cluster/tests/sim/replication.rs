@@ -1,7 +1,7 @@
 //! Acknowledged commands survive failures.
 
 use crate::scenario::{
-    GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, leader, until,
+    GROUP, SECOND, acknowledge, await_agreement, cluster, followers, leader, until,
 };
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
@@ -10,8 +10,7 @@ use ironhub_cluster::testing::sim_node::CrashKind;
 fn all_replicas_reach_the_same_state() {
     let mut sim = cluster(1, SimOptions::default());
     acknowledge(&mut sim, 20);
-    let all: Vec<_> = sim.node_ids().collect();
-    await_catch_up(&mut sim, &all);
+    await_agreement(&mut sim);
 }
 
 #[test]
@@ -19,17 +18,16 @@ fn nothing_acknowledged_is_lost_when_all_nodes_lose_power() {
     for seed in 1..10 {
         let mut sim = cluster(seed, SimOptions::default());
         acknowledge(&mut sim, 10);
-        let all: Vec<_> = sim.node_ids().collect();
-        for node in &all {
-            sim.crash(*node, CrashKind::PowerCut);
+        for node in sim.node_ids() {
+            sim.crash(node, CrashKind::PowerCut);
         }
-        for node in &all {
-            sim.restart(*node).unwrap();
+        for node in sim.node_ids() {
+            sim.restart(node).unwrap();
         }
         // The simulator checks that the next leader has all acknowledged commands.
         until(&mut sim, "a leader", |sim| sim.leader(GROUP).is_some());
         acknowledge(&mut sim, 1);
-        await_catch_up(&mut sim, &all);
+        await_agreement(&mut sim);
     }
 }
 

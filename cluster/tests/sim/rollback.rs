@@ -1,12 +1,13 @@
 //! Disks that are rolled back to an older copy.
 
+use ironhub_cluster::ReplicaId;
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
-use ironhub_cluster::{NodeId, ReplicaId};
 use rand::Rng;
 
 use crate::scenario::{
-    Cluster, GROUP, SECOND, acknowledge, await_catch_up, cluster, followers, isolate, leader, until,
+    Cluster, GROUP, SECOND, acknowledge, await_agreement, await_failure, cluster, followers,
+    leader, reconcile, until,
 };
 
 /// Lets the leaders replace the replicas.
@@ -17,9 +18,8 @@ fn heal(sim: &mut Cluster, seed: u64) {
         sim.reconcile();
         assert!(sim.now < end, "seed {seed}: the replicas are never replaced");
     }
-    let all: Vec<NodeId> = sim.node_ids().collect();
     acknowledge(sim, 3);
-    await_catch_up(sim, &all);
+    await_agreement(sim);
 }
 
 /// Only the leader and the node with the old disk had confirmed the last writes, and the leader returns late.
@@ -34,7 +34,7 @@ fn node_with_an_old_disk_does_not_vote_for_a_leader_that_lacks_writes() {
         acknowledge(&mut sim, 1);
         // Long enough for a flush.
         sim.run_for(10 * SECOND).unwrap();
-        isolate(&mut sim, lagging);
+        sim.isolate(lagging);
         acknowledge(&mut sim, 5);
         sim.crash(away, CrashKind::PowerCut);
         sim.roll_back(old, copy);
@@ -45,8 +45,7 @@ fn node_with_an_old_disk_does_not_vote_for_a_leader_that_lacks_writes() {
         sim.network.heal();
         sim.restart(old).unwrap();
         for _ in 0..60 {
-            sim.reconcile();
-            sim.run_for(SECOND / 3).unwrap();
+            reconcile(&mut sim, 1);
             assert_eq!(sim.leader(GROUP), None, "seed {seed}");
         }
         sim.restart(away).unwrap();
@@ -82,23 +81,20 @@ fn node_with_an_old_disk_remembers_it_after_a_restart() {
         acknowledge(&mut sim, 5);
         let away = leader(&sim);
         let [old, lagging] = followers(&sim)[..] else { unreachable!("three nodes") };
-        isolate(&mut sim, lagging);
+        sim.isolate(lagging);
         acknowledge(&mut sim, 5);
         let copy = sim.copy_disk(old);
         acknowledge(&mut sim, 1);
         sim.roll_back(old, copy);
         sim.restart(old).unwrap();
-        until(&mut sim, "the old disk is noticed", |sim| {
-            sim.status(old, GROUP).is_some_and(|status| status.failure.is_some())
-        });
+        await_failure(&mut sim, old);
         sim.run_for(SECOND).unwrap();
         sim.crash(away, CrashKind::PowerCut);
         sim.crash(old, CrashKind::PowerCut);
         sim.network.heal();
         sim.restart(old).unwrap();
         for _ in 0..60 {
-            sim.reconcile();
-            sim.run_for(SECOND / 3).unwrap();
+            reconcile(&mut sim, 1);
             assert_eq!(sim.leader(GROUP), None, "seed {seed}");
         }
         sim.restart(away).unwrap();
@@ -117,9 +113,7 @@ fn nodes_restart_while_the_replicas_of_an_old_disk_are_replaced() {
         acknowledge(&mut sim, 3);
         sim.roll_back(old, copy);
         sim.restart(old).unwrap();
-        until(&mut sim, "the old disk is noticed", |sim| {
-            sim.status(old, GROUP).is_some_and(|status| status.failure.is_some())
-        });
+        await_failure(&mut sim, old);
         sim.run_for(SECOND).unwrap();
         for round in 0..6 {
             let restarted = if round % 2 == 0 { old } else { leader(&sim) };

@@ -14,9 +14,7 @@ pub const LONG: u64 = 60 * SECOND;
 /// A cluster whose groups have leaders.
 pub fn cluster(seed: u64, options: SimOptions) -> Cluster {
     let mut sim = Sim::new(seed, options, EventLogWorkload::default()).unwrap();
-    until(&mut sim, "every group has a leader", |sim| {
-        sim.groups().all(|group| sim.leader(group).is_some())
-    });
+    until(&mut sim, "every group has a leader", Cluster::has_leaders);
     sim
 }
 
@@ -34,10 +32,19 @@ pub fn followers(sim: &Cluster) -> Vec<NodeId> {
     sim.node_ids().filter(|node| *node != leader).collect()
 }
 
-/// Separates a node from all others.
-pub fn isolate(sim: &mut Cluster, node: NodeId) {
-    let all: Vec<_> = sim.node_ids().collect();
-    sim.network.isolate(node, all.into_iter(), false);
+/// Waits until the replica of the group on this node has stopped.
+pub fn await_failure(sim: &mut Cluster, node: NodeId) {
+    until(sim, "the replica fails", |sim| {
+        sim.status(node, GROUP).is_some_and(|status| status.failure.is_some())
+    });
+}
+
+/// Lets the operator take this many steps.
+pub fn reconcile(sim: &mut Cluster, steps: usize) {
+    for _ in 0..steps {
+        sim.reconcile();
+        sim.run_for(SECOND / 3).unwrap();
+    }
 }
 
 /// Proposes at the leader and waits for every acknowledgement.
@@ -55,7 +62,7 @@ pub fn acknowledge(sim: &mut Cluster, count: usize) {
 /// Waits until these nodes have applied everything that the leader has. The simulator compares their states.
 pub fn await_catch_up(sim: &mut Cluster, nodes: &[NodeId]) {
     until(sim, "all replicas have caught up", |sim| {
-        let Some(leader) = sim.leader(GROUP).and_then(|leader| sim.status(leader, GROUP)) else {
+        let Some(leader) = sim.leader_status(GROUP) else {
             return false;
         };
         leader.applied == leader.last_index
@@ -64,6 +71,12 @@ pub fn await_catch_up(sim: &mut Cluster, nodes: &[NodeId]) {
                     .is_some_and(|status| !status.fetching && status.applied == leader.applied)
             })
     });
+}
+
+/// Like [`await_catch_up`], for all nodes.
+pub fn await_agreement(sim: &mut Cluster) {
+    let all: Vec<_> = sim.node_ids().collect();
+    await_catch_up(sim, &all);
 }
 
 /// Lets the operator work until the replicas of the group are where they should be.
@@ -78,20 +91,16 @@ pub fn place(sim: &mut Cluster, nodes: &[NodeId]) {
     panic!("the replicas are never placed");
 }
 
+/// Asks for replicas of all groups on all nodes, and waits for those of [`GROUP`].
+pub fn place_on_all_nodes(sim: &mut Cluster) {
+    let all: Vec<_> = sim.node_ids().collect();
+    for group in sim.groups() {
+        sim.place(group, all.clone());
+    }
+    place(sim, &all);
+}
+
 /// A log so short that a follower soon needs a snapshot.
 pub fn short_log() -> SimOptions {
     SimOptions { flush_bytes: 1 << 10, log_bytes_kept: 1 << 10, ..SimOptions::default() }
-}
-
-/// Writes until the leader has compacted its log beyond `reached`, the last entry of `node`.
-pub fn leave_behind(sim: &mut Cluster, node: NodeId, reached: u64) {
-    for _ in 0..40 {
-        acknowledge(sim, 20);
-        let leader = leader(sim);
-        assert_ne!(leader, node);
-        if sim.status(leader, GROUP).unwrap().first_index > reached + 1 {
-            return;
-        }
-    }
-    panic!("the log was not compacted");
 }
