@@ -55,12 +55,18 @@ fn start(path: &Path) -> (Node<EventLog>, Arc<SegmentStore>) {
     (node, store)
 }
 
-fn await_leading(partition: &PartitionHandle<EventLog>) {
+/// Waits until the condition holds, or fails with `problem`.
+#[track_caller]
+fn eventually(problem: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
-    while !partition.leadership().borrow().leading {
-        assert!(start.elapsed() < PATIENCE, "no leader");
-        std::thread::sleep(Duration::from_millis(1));
+    while !holds() {
+        assert!(start.elapsed() < PATIENCE, "{problem}");
+        std::thread::sleep(Duration::from_millis(2));
     }
+}
+
+fn await_leading(partition: &PartitionHandle<EventLog>) {
+    eventually("no leader", || partition.leadership().borrow().leading);
 }
 
 #[test]
@@ -107,17 +113,13 @@ fn each_refusal_has_its_own_error() {
     let large = ask(&partition, Bytes::from(vec![0; (4 << 20) + 1]));
     assert!(matches!(large, Err(ProposeError::TooLarge { .. })), "{large:?}");
     node.set_storage_full(true);
-    let start = Instant::now();
-    while ask(&partition, EventLog::command(1, 1, b"")) != Err(ProposeError::StorageFull) {
-        assert!(start.elapsed() < PATIENCE, "not refused");
-    }
+    eventually("not refused", || {
+        ask(&partition, EventLog::command(1, 1, b"")) == Err(ProposeError::StorageFull)
+    });
     let cleanup = ask(&partition, EventLog::command(EventLog::CLEANUP, 1, b""));
     assert!(cleanup.is_ok(), "a cleanup is refused on a full disk: {cleanup:?}");
     node.set_storage_full(false);
-    let start = Instant::now();
-    while ask(&partition, EventLog::command(1, 2, b"")).is_err() {
-        assert!(start.elapsed() < PATIENCE, "still refused");
-    }
+    eventually("still refused", || ask(&partition, EventLog::command(1, 2, b"")).is_ok());
     node.stop();
     assert_eq!(partition.propose(Bytes::new()).err(), Some(ProposeError::Stopped));
 }
@@ -152,11 +154,7 @@ fn failed_sync_stops_the_node_and_says_why() {
     disk.fail_syncs(1);
     let answer = partition.propose(EventLog::command(1, 1, b"x")).unwrap().blocking_recv();
     assert!(!matches!(answer, Ok(Ok(_))), "acknowledged without a sync: {answer:?}");
-    let start = Instant::now();
-    while node.failure().is_none() {
-        assert!(start.elapsed() < PATIENCE, "the failure is not reported");
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    eventually("the failure is not reported", || node.failure().is_some());
     let words = node.failure().unwrap().to_string();
     assert!(words.contains("must stop"), "{words}");
     node.stop();

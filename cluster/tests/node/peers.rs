@@ -14,9 +14,10 @@ use ironhub_cluster::testing::event_log::EventLog;
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 use ironhub_cluster::{GroupId, NodeId, ReplicaId};
 
+use crate::eventually;
+
 const GROUPS: u32 = 4;
 const GROUP: GroupId = GroupId(1);
-const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Links {
@@ -30,15 +31,13 @@ struct Network {
     largest_append: Arc<AtomicUsize>,
 }
 
-struct Wire(Network);
-
-impl Transport for Wire {
+impl Transport for Network {
     fn send(&mut self, to: NodeId, envelope: Envelope) -> bool {
         let appends = envelope.messages.iter().filter(|m| m.kind == MessageKind::Append);
         let largest = appends.map(|message| message.payload.len()).max().unwrap_or(0);
-        self.0.largest_append.fetch_max(largest, Ordering::Relaxed);
+        self.largest_append.fetch_max(largest, Ordering::Relaxed);
         let node = {
-            let links = self.0.links.lock().unwrap();
+            let links = self.links.lock().unwrap();
             if links.silent.contains(&to) || links.silent.contains(&envelope.sender.node) {
                 return true;
             }
@@ -76,8 +75,8 @@ impl Cluster {
         config.engine.defects = defects;
         config.engine.flush_bytes = 256 << 10;
         config.engine.log_bytes_kept = 64 << 20;
-        let wire = Wire(self.network.clone());
-        let node = Node::start(config, Arc::new(log), Arc::new(store.clone()), machines, wire);
+        let network = self.network.clone();
+        let node = Node::start(config, Arc::new(log), Arc::new(store.clone()), machines, network);
         let node = Arc::new(node.unwrap());
         self.network.links.lock().unwrap().nodes.insert(id, Arc::downgrade(&node));
         self.nodes.insert(id, (node, store));
@@ -94,18 +93,15 @@ impl Cluster {
 
     /// A node other than `except` that leads.
     fn leader(&self, except: Option<NodeId>) -> NodeId {
-        let start = Instant::now();
-        loop {
-            let leads = |id: &&NodeId| {
-                Some(**id) != except
-                    && self.nodes[id].0.partition(GROUP).leadership().borrow().leading
-            };
-            if let Some(leader) = self.nodes.keys().find(leads) {
-                return *leader;
-            }
-            assert!(start.elapsed() < PATIENCE, "no leader");
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        let leads = |id: &NodeId| {
+            Some(*id) != except && self.nodes[id].0.partition(GROUP).leadership().borrow().leading
+        };
+        let mut leader = None;
+        eventually("no leader", || {
+            leader = self.nodes.keys().copied().find(leads);
+            leader.is_some()
+        });
+        leader.unwrap()
     }
 
     fn propose(&self, node: NodeId, request: u64, bytes: usize) {
@@ -119,11 +115,7 @@ impl Cluster {
     }
 
     fn await_events(&self, node: NodeId, count: usize) {
-        let start = Instant::now();
-        while self.events(node) < count {
-            assert!(start.elapsed() < PATIENCE, "{} of {count} events", self.events(node));
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        eventually(&format!("fewer than {count} events"), || self.events(node) >= count);
     }
 }
 
@@ -201,9 +193,5 @@ fn replica_is_added_to_a_new_node_and_removed_again() {
     cluster.await_events(node, 50);
     change(MemberChange::Remove(replica));
     cluster.nodes[&node].0.destroy(GROUP, replica).unwrap();
-    let start = Instant::now();
-    while cluster.events(node) > 0 {
-        assert!(start.elapsed() < PATIENCE, "the rows of the removed replica are not deleted");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    eventually("the rows of the removed replica are not deleted", || cluster.events(node) == 0);
 }

@@ -6,16 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use ironhub_cluster::GroupId;
-use ironhub_cluster::log::{
-    EntryKind, FileDisk, GroupWrite, LogEntry, LogError, LogOptions, LogStore, LogWrite, SegmentLog,
-};
+use ironhub_cluster::log::{FileDisk, LogError, LogOptions, LogStore, LogWrite, SegmentLog};
 use ironhub_cluster::storage::{
     Area, Change, RocksOptions, RocksStore, StateStore, StateView, StorageError,
 };
 use ironhub_cluster::testing::contract::event_key;
 
+use crate::log_damage::entry;
 use crate::rocks::open_segments;
 
 /// Longest wait until RocksDB notices the free space. It checks every 5 seconds.
@@ -66,10 +64,8 @@ fn log_on_a_full_disk_refuses_writes_until_space_is_freed() {
         SegmentLog::open(Arc::new(disk), options).expect("log")
     };
     let log = open();
-    let write = |log: &SegmentLog, index| {
-        let data = Bytes::from(vec![index as u8; 100_000]);
-        let entry = LogEntry { index, term: 1, kind: EntryKind::Normal, data };
-        let group = GroupWrite { entries: vec![entry], ..GroupWrite::default() };
+    let write = |log: &SegmentLog, index: u64| {
+        let group = entry(index, vec![index as u8; 100_000]);
         log.write(&LogWrite { groups: vec![(GroupId(1), group)] })
     };
     let refused = (1..1000).find(|index| write(&log, *index).is_err()).expect("it fills up");

@@ -1,11 +1,12 @@
 //! Contract tests of the log, on the simulated disk and on real files.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use ironhub_cluster::log::{FileDisk, LogOptions, LogStore, SegmentLog};
+use ironhub_cluster::log::{FileDisk, LogOptions, SegmentLog};
 use ironhub_cluster::testing::log_model::log_model;
 use ironhub_cluster::testing::{SimDisk, contract};
+
+use crate::rocks::Directory;
 
 fn seeds(count: u64) -> Vec<u64> {
     match std::env::var("SEED") {
@@ -23,23 +24,19 @@ fn segment_log_over_a_simulated_disk_keeps_the_contract() {
         contract::log_store(&mut || {
             seed += 1;
             disk.crash(seed);
-            let log: Box<dyn LogStore> =
-                Box::new(SegmentLog::open(Arc::new(disk.clone()), options).unwrap());
-            log
+            Box::new(SegmentLog::open(Arc::new(disk.clone()), options).unwrap())
         });
     }
 }
 
 #[test]
 fn segment_log_over_real_files_keeps_the_contract() {
-    let path = std::env::temp_dir().join(format!("ironhub-log-{}", std::process::id()));
-    let open = |path: &PathBuf| -> Box<dyn LogStore> {
-        let disk = Arc::new(FileDisk::open(path).unwrap());
+    let directory = Directory::new("log");
+    contract::log_store(&mut || {
+        let disk = Arc::new(FileDisk::open(directory.0.join("log")).unwrap());
         let options = LogOptions { segment_bytes: 4096, ..LogOptions::default() };
         Box::new(SegmentLog::open(disk, options).unwrap())
-    };
-    contract::log_store(&mut || open(&path));
-    std::fs::remove_dir_all(&path).unwrap();
+    });
 }
 
 #[test]

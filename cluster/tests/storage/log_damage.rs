@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ironhub_cluster::GroupId;
 use ironhub_cluster::log::{
-    EntryKind, GroupWrite, HardState, LogEntry, LogError, LogOptions, LogStore, LogWrite,
+    Disk, EntryKind, GroupWrite, HardState, LogEntry, LogError, LogOptions, LogStore, LogWrite,
     SegmentLog,
 };
 use ironhub_cluster::testing::SimDisk;
@@ -21,12 +21,21 @@ pub fn open(disk: &SimDisk) -> Result<SegmentLog, LogError> {
     SegmentLog::open(Arc::new(disk.clone()), OPTIONS)
 }
 
-pub fn write(log: &SegmentLog, index: u64) {
-    let data = Bytes::from(format!("the data of entry {index}"));
-    let entry = LogEntry { index, term: 1, kind: EntryKind::Normal, data };
+/// A change that appends one entry of term 1.
+pub fn entry(index: u64, data: impl Into<Bytes>) -> GroupWrite {
+    let entry = LogEntry { index, term: 1, kind: EntryKind::Normal, data: data.into() };
+    GroupWrite { entries: vec![entry], ..GroupWrite::default() }
+}
+
+/// Writes a change of [`GROUP`].
+pub fn write_group(log: &SegmentLog, change: GroupWrite) -> Result<(), LogError> {
+    log.write(&LogWrite { groups: vec![(GROUP, change)] })
+}
+
+fn write(log: &SegmentLog, index: u64) {
     let hard_state = Some(HardState { term: 1, vote: 1, commit: index - 1 });
-    let group = GroupWrite { hard_state, entries: vec![entry], ..GroupWrite::default() };
-    log.write(&LogWrite { groups: vec![(GROUP, group)] }).unwrap();
+    let data = format!("the data of entry {index}");
+    write_group(log, GroupWrite { hard_state, ..entry(index, data) }).unwrap();
 }
 
 /// Checks that a damaged log opens. Either the group is reported as damaged, or it has its newest vote and entries and
@@ -59,7 +68,6 @@ fn last_index(log: &SegmentLog) -> u64 {
 }
 
 fn newest(disk: &SimDisk) -> String {
-    use ironhub_cluster::log::Disk;
     disk.list().unwrap().pop().unwrap()
 }
 
@@ -147,7 +155,6 @@ fn damage_in_an_older_segment_loses_the_entries_up_to_it() {
 
 #[test]
 fn missing_segment_loses_the_entries_up_to_it() {
-    use ironhub_cluster::log::Disk;
     let (disk, ..) = disk_with_writes(130);
     let names = disk.list().unwrap();
     assert!(names.len() > 2);
@@ -162,11 +169,7 @@ fn missing_segment_loses_the_entries_up_to_it() {
 fn damaged_frame_affects_only_the_groups_that_need_it() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
-    let append = |group, index: u64| {
-        let data = Bytes::from(vec![group as u8; 50]);
-        let entry = LogEntry { index, term: 1, kind: EntryKind::Normal, data };
-        (GroupId(group), GroupWrite { entries: vec![entry], ..GroupWrite::default() })
-    };
+    let append = |group: u32, index| (GroupId(group), entry(index, vec![group as u8; 50]));
     // Groups 1 to 3 in one frame, then each of them but 2 once more.
     log.write(&LogWrite { groups: (1..4).map(|group| append(group, 1)).collect() }).unwrap();
     log.write(&LogWrite { groups: vec![append(1, 2), append(3, 2)] }).unwrap();
@@ -236,7 +239,7 @@ fn damage_after_the_start_is_reported_by_the_read() {
     let mut bytes = disk.contents(&name).unwrap();
     bytes[from..to].iter_mut().for_each(|byte| *byte ^= 1);
     assert_eq!(last_index(&log), 20);
-    ironhub_cluster::log::Disk::open(&disk, &name).unwrap().write_at(0, &bytes).unwrap();
+    disk.open(&name).unwrap().write_at(0, &bytes).unwrap();
     assert!(matches!(log.entries(GROUP, 20, 21, 100), Err(LogError::Damaged { .. })));
     assert!(log.entries(GROUP, 1, 20, u64::MAX).is_ok());
 }
@@ -246,22 +249,19 @@ fn full_disk_refuses_the_write_and_accepts_it_later() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
     disk.set_capacity(Some(disk.used()));
-    let data = Bytes::from(vec![1; 3000]);
-    let entry = |index| LogEntry { index, term: 1, kind: EntryKind::Normal, data: data.clone() };
-    let group = |index| GroupWrite { entries: vec![entry(index)], ..GroupWrite::default() };
-    let big = |index| LogWrite { groups: vec![(GROUP, group(index))] };
-    log.write(&big(1)).unwrap();
+    let write_big = |index| write_group(&log, entry(index, vec![1; 3000]));
+    write_big(1).unwrap();
     for _ in 0..3 {
-        let Err(LogError::Full { needed }) = log.write(&big(2)) else { panic!("it fits") };
+        let Err(LogError::Full { needed }) = write_big(2) else { panic!("it fits") };
         assert!(needed >= 3000);
         assert_eq!(last_index(&log), 1);
     }
     // Writes that fit into the present segment still work, and a restart shows nothing of the refused write.
     let hard_state = Some(HardState { term: 2, vote: 1, commit: 1 });
     let small = GroupWrite { hard_state, ..GroupWrite::default() };
-    log.write(&LogWrite { groups: vec![(GROUP, small)] }).unwrap();
+    write_group(&log, small).unwrap();
     disk.set_capacity(None);
-    log.write(&big(2)).unwrap();
+    write_big(2).unwrap();
     assert_eq!(last_index(&log), 2);
     disk.crash(3);
     assert_eq!(last_index(&open(&disk).unwrap()), 2);
@@ -272,12 +272,7 @@ fn compaction_frees_a_disk_that_is_full_to_the_last_byte() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();
     disk.set_capacity(Some(3 * 4096));
-    let append = |index, bytes: usize| {
-        let data = Bytes::from(vec![1; bytes]);
-        let entry = LogEntry { index, term: 1, kind: EntryKind::Normal, data };
-        let group = GroupWrite { entries: vec![entry], ..GroupWrite::default() };
-        log.write(&LogWrite { groups: vec![(GROUP, group)] })
-    };
+    let append = |index, bytes: usize| write_group(&log, entry(index, vec![1; bytes]));
     let mut last = 0;
     for round in 0..20 {
         // First large entries, then the smallest frames that there are.
@@ -286,7 +281,7 @@ fn compaction_frees_a_disk_that_is_full_to_the_last_byte() {
         }
         let hard_state = Some(HardState { term: 1, vote: 1, commit: last });
         let small = GroupWrite { hard_state, ..GroupWrite::default() };
-        while log.write(&LogWrite { groups: vec![(GROUP, small.clone())] }).is_ok() {}
+        while write_group(&log, small.clone()).is_ok() {}
         assert!(matches!(append(last + 1, 3000), Err(LogError::Full { .. })));
         log.compact(GROUP, last - round % 2).unwrap();
         append(last + 1, 3000).unwrap();

@@ -1,11 +1,12 @@
 //! The end of the log: a torn write is dropped, and damage is reported.
 
-use bytes::Bytes;
 use ironhub_cluster::GroupId;
-use ironhub_cluster::log::{Disk, EntryKind, GroupWrite, HardState, LogEntry, LogStore, LogWrite};
+use ironhub_cluster::log::{Disk, GroupWrite, HardState, LogStore, LogWrite};
 use ironhub_cluster::testing::SimDisk;
 
-use crate::log_damage::{GROUP, check_cut, damage_copy, disk_with_writes, frames_end, open};
+use crate::log_damage::{
+    GROUP, check_cut, damage_copy, disk_with_writes, entry, frames_end, open, write_group,
+};
 
 /// Checks that the group is reported as damaged, also after a write and another restart.
 pub fn check_lost(disk: &SimDisk, at: &str) {
@@ -24,10 +25,8 @@ pub fn check_lost(disk: &SimDisk, at: &str) {
 fn last_frame_is_dropped_if_it_is_torn_and_reported_if_it_is_damaged() {
     let (disk, name, _, from) = disk_with_writes(5);
     let log = open(&disk).unwrap();
-    let data = Bytes::from((0..2000).map(|at| at as u8 | 1).collect::<Vec<_>>());
-    let entry = LogEntry { index: 6, term: 1, kind: EntryKind::Normal, data };
-    let group = GroupWrite { entries: vec![entry], ..GroupWrite::default() };
-    log.write(&LogWrite { groups: vec![(GROUP, group)] }).unwrap();
+    let data: Vec<_> = (0..2000).map(|at| at as u8 | 1).collect();
+    write_group(&log, entry(6, data)).unwrap();
     drop(log);
     let whole = disk.contents(&name).unwrap();
     let to = frames_end(&whole);
@@ -65,10 +64,9 @@ fn zeros_in_the_data_do_not_make_a_damaged_frame_look_torn() {
     let single_bits = (0..1100).map(|at| u8::from(at % 128 == 0)).collect();
     for data in [vec![0; 1100], one_bit, single_bits] {
         let (disk, name, _, from) = disk_with_writes(5);
-        let entry = LogEntry { index: 6, term: 1, kind: EntryKind::Normal, data: data.into() };
-        let group = GroupWrite { entries: vec![entry.clone()], ..GroupWrite::default() };
-        open(&disk).unwrap().write(&LogWrite { groups: vec![(GROUP, group)] }).unwrap();
-        assert_eq!(open(&disk).unwrap().entries(GROUP, 6, 7, u64::MAX).unwrap(), [entry]);
+        let change = entry(6, data);
+        write_group(&open(&disk).unwrap(), change.clone()).unwrap();
+        assert_eq!(open(&disk).unwrap().entries(GROUP, 6, 7, u64::MAX).unwrap(), change.entries);
         let to = frames_end(&disk.contents(&name).unwrap());
         for at in from + 28..to - 13 {
             let copy = damage_copy(&disk, &name, |bytes| bytes[at] ^= 1);

@@ -66,15 +66,23 @@ fn rows(group: u32, numbers: std::ops::Range<u64>, bytes: usize) -> Vec<Change> 
     numbers.map(|number| row(group, number, bytes)).collect()
 }
 
-fn count(store: &dyn StateView, group: u32) -> Result<usize, StorageError> {
-    let from = group.to_be_bytes();
-    let to = (group + 1).to_be_bytes();
+/// The number of rows in `from..to`.
+pub fn count_rows(
+    view: &dyn StateView,
+    area: Area,
+    from: &[u8],
+    to: &[u8],
+) -> Result<u64, StorageError> {
     let mut count = 0;
-    store.scan(Area::Events, &from, &to, &mut |_, _| {
+    view.scan(area, from, to, &mut |_, _| {
         count += 1;
         ControlFlow::Continue(())
     })?;
     Ok(count)
+}
+
+fn count(store: &dyn StateView, group: u32) -> Result<u64, StorageError> {
+    count_rows(store, Area::Events, &group.to_be_bytes(), &(group + 1).to_be_bytes())
 }
 
 #[test]

@@ -12,6 +12,8 @@ use ironhub_cluster::testing::contract::event_key;
 use ironhub_cluster::testing::segment_model::{run, small_options};
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
 
+use crate::rocks::count_rows;
+
 const STEPS: usize = 400;
 const ROW_BYTES: u64 = 116;
 
@@ -69,13 +71,7 @@ fn trim(store: &SegmentStore, group: u32, end: u64) {
 }
 
 fn count(view: &dyn StateView, group: u32) -> u64 {
-    let mut count = 0;
-    let visit = &mut |_: &[u8], _: &[u8]| {
-        count += 1;
-        ControlFlow::Continue(())
-    };
-    view.scan(Area::Events, &event_key(group, 0), &event_key(group + 1, 0), visit).unwrap();
-    count
+    count_rows(view, Area::Events, &event_key(group, 0), &event_key(group + 1, 0)).unwrap()
 }
 
 #[test]

@@ -1,13 +1,12 @@
 //! Contract tests of the state stores, and the state that a killed process leaves on disk.
 
-use std::ops::ControlFlow;
 use std::process::{Command, Stdio};
 
 use ironhub_cluster::storage::{Area, Change, StateStore, StorageError};
 use ironhub_cluster::testing::contract::event_key;
 use ironhub_cluster::testing::{MemoryStore, contract};
 
-use crate::rocks::Directory;
+use crate::rocks::{Directory, count_rows};
 
 /// Environment variable with the path of the store. It is set only in the process that is killed.
 const VICTIM: &str = "IRONHUB_TEST_VICTIM_STORE";
@@ -71,15 +70,7 @@ fn write_batch(store: &dyn StateStore, batch: u64) {
 
 /// The number of batches in the store. Also checks that they are a prefix, and that each is complete.
 fn batches(store: &dyn StateStore) -> u64 {
-    let count = |area, from: &[u8], to: &[u8]| {
-        let mut rows = 0;
-        let visit = &mut |_: &[u8], _: &[u8]| {
-            rows += 1;
-            ControlFlow::Continue(())
-        };
-        store.scan(area, from, to, visit).unwrap();
-        rows
-    };
+    let count = |area, from: &[u8], to: &[u8]| count_rows(store, area, from, to).unwrap();
     let Some(last) = store.get(Area::Records, b"last").unwrap() else { return 0 };
     let left = u64::from_be_bytes(last.try_into().unwrap()) + 1;
     assert_eq!(count(Area::Records, b"r", b"s"), left, "records");

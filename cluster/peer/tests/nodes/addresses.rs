@@ -1,26 +1,23 @@
 //! Nodes whose stored addresses are outdated, or lead to another hub.
 
-use std::net::TcpListener;
-
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::HubId;
 
-use crate::hub::{TestHub, TestNode, eventually};
+use crate::hub::{TestHub, TestNode, eventually, listener};
 
 /// An address at which nothing listens.
 const FORMER: &str = "127.0.0.1:1";
 
 /// Starts node 1, 2 and so on in these hubs. Each has the new addresses of all in its join list, and only there.
 fn start_with_new_addresses<const N: usize>(hubs: [&TestHub; N]) -> Vec<TestNode> {
-    let listeners = hubs.map(|_| TcpListener::bind("127.0.0.1:0").unwrap());
-    let join: Vec<_> =
-        listeners.iter().map(|listener| listener.local_addr().unwrap().to_string()).collect();
+    let listeners = hubs.map(|_| listener());
+    let join: Vec<_> = listeners.iter().map(|(_, address)| address.to_string()).collect();
     for (hub, node) in hubs.iter().zip(1..) {
         hub.admit(node, 1, FORMER);
     }
-    let nodes = hubs.iter().zip(listeners).zip(&join).zip(1..);
-    let nodes = nodes.map(|(((hub, listener), address), node)| {
-        hub.start_with(listener, hub.identity(node, 1), address.clone(), join.clone())
+    let nodes = hubs.iter().zip(listeners).zip(1..);
+    let nodes = nodes.map(|((hub, (listener, address)), node)| {
+        hub.start_with(listener, hub.identity(node, 1), address.to_string(), join.clone())
     });
     nodes.collect()
 }
@@ -30,9 +27,8 @@ fn a_node_tells_its_new_address_when_it_connects() {
     let hub = TestHub::new();
     let one = hub.start(1);
     hub.admit(2, 1, FORMER);
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    let two = hub.start_with(listener, hub.identity(2, 1), address, Vec::new());
+    let (listener, address) = listener();
+    let two = hub.start_with(listener, hub.identity(2, 1), address.to_string(), Vec::new());
     one.reaches(&two);
 }
 

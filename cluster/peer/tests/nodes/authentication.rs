@@ -1,5 +1,5 @@
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
 
-use crate::hub::{PATIENCE, TOKEN, TestHub, authority, eventually, secrets};
+use crate::hub::{PATIENCE, TOKEN, TestHub, authority, eventually, listener, secrets};
 
 #[test]
 fn foreign_and_former_nodes_are_refused() {
@@ -29,8 +29,7 @@ fn foreign_and_former_nodes_are_refused() {
         let view = TestHub { members: Default::default(), ..hub };
         view.admit(1, 1, one.address());
         view.admit(2, incarnation, "127.0.0.1:1");
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let rejected = view.start_on(listener, view.identity(2, incarnation));
+        let rejected = view.start_on(listener().0, view.identity(2, incarnation));
         std::thread::sleep(Duration::from_millis(300));
         rejected.send(1, MessageKind::Control, "let me in");
         assert!(!rejected.port.peers().is_connected(NodeId(1)), "{case}");
@@ -44,8 +43,7 @@ fn a_node_with_old_data_learns_of_newer_members() {
     for incarnation in [0, 3] {
         let hub = TestHub::new();
         let old = TestHub { members: Default::default(), ..hub.clone() };
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
+        let (listener, address) = listener();
         old.admit(1, 0, address);
         let one = old.start_on(listener, old.identity(1, 0));
         assert_eq!(*one.port.newer_member().borrow(), None);

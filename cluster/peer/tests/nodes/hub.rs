@@ -33,8 +33,11 @@ pub fn secrets(authorities: Vec<Authority>, tokens: &[&str]) -> Arc<Secrets> {
     Arc::new(Secrets { authorities, tokens })
 }
 
-pub fn token() -> JoinToken {
-    JoinToken::new(TOKEN).unwrap()
+/// Listens on a free port.
+pub fn listener() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    (listener, address)
 }
 
 /// Some tests hold thousands of connections.
@@ -98,8 +101,8 @@ impl TestHub {
 
     /// Starts a member on a new port.
     pub fn start(&self, node: u64) -> TestNode {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        self.admit(node, 1, listener.local_addr().unwrap());
+        let (listener, address) = listener();
+        self.admit(node, 1, address);
         self.start_on(listener, self.identity(node, 1))
     }
 

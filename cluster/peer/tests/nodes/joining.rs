@@ -12,21 +12,15 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::authentication::tls;
-use crate::hub::{PATIENCE, TestHub, TestNode, token};
+use crate::hub::{PATIENCE, TOKEN, TestHub, TestNode, listener};
 
-fn listener() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let address = listener.local_addr().unwrap();
-    (listener, address)
-}
-
-fn config(node: u64, address: SocketAddr, join: &[SocketAddr]) -> JoinConfig {
+pub fn config(node: u64, address: SocketAddr, join: &[SocketAddr]) -> JoinConfig {
     JoinConfig {
         node: NodeId(node),
         address: address.to_string(),
         zone: "a".into(),
         join: join.iter().map(ToString::to_string).collect(),
-        token: token(),
+        token: JoinToken::new(TOKEN).unwrap(),
         program: "0.0.1".into(),
     }
 }

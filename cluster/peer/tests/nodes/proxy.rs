@@ -1,7 +1,7 @@
 //! A TCP proxy that can stop reading, or read slowly.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -20,8 +20,7 @@ pub struct Proxy {
 
 impl Proxy {
     pub fn start(target: SocketAddr) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
+        let (listener, address) = crate::hub::listener();
         let (stalled, is_slow, connections) = Default::default();
         let proxy = Self { address, stalled, is_slow, connections };
         let shared = proxy.clone();

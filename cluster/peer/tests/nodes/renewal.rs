@@ -10,7 +10,8 @@ use ironhub_peer::Secrets;
 use ironhub_peer::join::{JoinConfig, JoinError, JoinOutcome, JoinToken, find_hub};
 use tokio::time::timeout;
 
-use crate::hub::{PATIENCE, TOKEN, TestHub, TestNode, authority, eventually, secrets};
+use crate::hub::{PATIENCE, TOKEN, TestHub, TestNode, authority, eventually, listener, secrets};
+use crate::joining::config;
 
 const NEW_TOKEN: &str = "a new battery staple for the same horse, and some more";
 
@@ -86,15 +87,10 @@ async fn both_join_tokens_work_until_the_old_one_is_retired() {
     let hub = TestHub::new();
     let one = hub.start(1);
     let join = async |node: u64, token: &str| {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let config = JoinConfig {
-            node: NodeId(node),
-            address: listener.local_addr().unwrap().to_string(),
-            zone: String::new(),
-            join: vec![one.address().to_string()],
-            token: JoinToken::new(token).unwrap(),
-            program: "0.0.1".into(),
-        };
+        let (listener, address) = listener();
+        let token = JoinToken::new(token).unwrap();
+        let config =
+            JoinConfig { zone: String::new(), token, ..config(node, address, &[one.address()]) };
         timeout(PATIENCE, find_hub(config, &listener)).await.unwrap()
     };
     let renew = |tokens: &[&str]| {
