@@ -12,6 +12,9 @@ use parking_lot::Mutex;
 
 use crate::stored::Stored;
 
+/// An upper limit for the number of groups in the simulator.
+pub const GROUPS_MAX: u32 = 64;
+
 /// Derives the expected state of one group from its committed commands.
 pub trait Auditor: Default + Send + 'static {
     /// A deliberate error.
@@ -49,6 +52,11 @@ pub struct History<A> {
 }
 
 impl<A: Auditor> History<A> {
+    /// Returns the first error that was found.
+    pub fn check(&self) -> Result<(), String> {
+        self.broken.clone().map_or(Ok(()), Err)
+    }
+
     /// Records the outcomes of the first replica that applies an entry. All other replicas must have the same outcomes.
     fn record(
         &mut self,

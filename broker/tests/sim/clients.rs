@@ -14,19 +14,18 @@ use ironhub_domain::device::SessionTable;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::registry::IfMatch;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 
 use crate::audit::{GroupHistory, Mistake};
-use crate::audited_machine::{AuditedMachine, History};
+use crate::audited_machine::{AuditedMachine, GROUPS_MAX, History};
 use crate::command_factory::{CommandFactory, modules};
 use crate::ledger::identity_of;
 
 /// Number of devices in each group. It is small, so that queues fill up.
 const DEVICES: u32 = 2;
-/// An upper limit for the number of groups in the simulator.
-const GROUPS_MAX: u32 = 64;
 
 /// The state of one device, from the view of its clients.
 #[derive(Default)]
@@ -48,6 +47,7 @@ enum Promise {
 }
 
 /// The workload for all groups.
+#[derive(Default)]
 pub struct Clients {
     history: Arc<Mutex<History<GroupHistory>>>,
     mistake: Option<Mistake>,
@@ -61,17 +61,8 @@ pub struct Clients {
 
 impl Clients {
     pub fn new(mistake: Option<Mistake>) -> (Self, Arc<Mutex<History<GroupHistory>>>) {
-        let history = Arc::new(Mutex::new(History::default()));
-        let clients = Self {
-            history: history.clone(),
-            mistake,
-            known: HashMap::new(),
-            numbers: HashMap::new(),
-            promises: HashMap::new(),
-            refused: HashSet::new(),
-            factory: CommandFactory::default(),
-            last_session: 0,
-        };
+        let clients = Self { mistake, ..Self::default() };
+        let history = clients.history.clone();
         (clients, history)
     }
 
@@ -97,13 +88,14 @@ impl Clients {
         };
         let twin = ledger.identities.get(&id).map(|known| &known.twin);
         match rng.random_range(0..1000) {
-            0..3 => factory.delete(device),
+            0..3 => Command::DeleteDevice { id: device, precondition: IfMatch::Any },
             3..10 => factory.put(device, number, false),
             10..40 => factory.put(device, number, true),
             40..60 => {
                 let kinds = [NoticeKind::Feedback, NoticeKind::FileUpload];
                 let kind = kinds[rng.random_range(0..2)];
-                factory.drop_notices(kind, ledger.notices.oldest(kind, rng.random_range(0..8)))
+                let sequences = ledger.notices.oldest(kind, rng.random_range(0..8));
+                Command::DropNotices { kind, sequences }
             }
             60..63 => factory.purge(id),
             63..90 => factory.sweep(id),
@@ -117,7 +109,7 @@ impl Clients {
                 factory.close_upload(device, open.unwrap_or("none"), rng)
             }
             922..942 => factory.put_module(device, module, number),
-            942..945 => factory.delete_module(device, module),
+            942..945 => Command::DeleteModule { device, module, precondition: IfMatch::Any },
             160..200 => {
                 // A device connects. It takes over the old session, whose messages become available again.
                 self.last_session += 1;
@@ -196,9 +188,7 @@ impl Workload for Clients {
         outcome: Outcome,
     ) -> Result<(), String> {
         let history = self.history.lock();
-        if let Some(broken) = &history.broken {
-            return Err(broken.clone());
-        }
+        history.check()?;
         let known = history.groups.get(&group).ok_or("outcome of an unknown group")?;
         let bytes = self.numbers.get(&number).ok_or("unknown command number")?;
         let effect = known
@@ -246,9 +236,7 @@ impl Workload for Clients {
         acknowledged: &[u64],
     ) -> Result<(), String> {
         let history = self.history.lock();
-        if let Some(broken) = &history.broken {
-            return Err(broken.clone());
-        }
+        history.check()?;
         let Some(known) = history.groups.get(&group) else { return Ok(()) };
         let mut stored = HashMap::new();
         for promise in acknowledged.iter().filter_map(|number| self.promises.get(number)) {

@@ -7,7 +7,6 @@ use ironhub_domain::c2d::{
 use ironhub_domain::device::{DeviceStatus, FilterKind, StoredSession, Subscription};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::limits::TwinLimits;
-use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{Command, EnqueueC2d, PatchReported, UpdateTwin};
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, Fresh, IfMatch, ModuleRequest, PutDevice, PutMode,
@@ -26,6 +25,12 @@ const DELIVERIES_MAX: u32 = 2;
 /// The modules that a device may have.
 pub fn modules() -> [ModuleId; 2] {
     ["m0", "m1"].map(|id| ModuleId::new(id).expect("a good id"))
+}
+
+/// The generated values of the identity that the command with this number creates.
+pub fn fresh(number: u64, now: UnixMs) -> Fresh {
+    let etag = format!("etag-{number}");
+    Fresh { generation: number.to_string(), etag, keys: SymmetricKeys::default(), now }
 }
 
 /// Creates commands.
@@ -48,21 +53,8 @@ impl CommandFactory {
         Command::PutDevice(Box::new(PutDevice {
             mode: PutMode::CreateOrUpdate(IfMatch::Any),
             request: DeviceRequest { status, ..DeviceRequest::new(id) },
-            fresh: self.fresh(number),
+            fresh: fresh(number, self.now),
         }))
-    }
-
-    fn fresh(&self, number: u64) -> Fresh {
-        Fresh {
-            generation: number.to_string(),
-            etag: format!("etag-{number}"),
-            keys: SymmetricKeys::default(),
-            now: self.now,
-        }
-    }
-
-    pub fn delete(&self, id: DeviceId) -> Command {
-        Command::DeleteDevice { id, precondition: IfMatch::Any }
     }
 
     pub fn send(&self, identity: IdentityId, number: u64, rng: &mut StdRng) -> Command {
@@ -169,12 +161,8 @@ impl CommandFactory {
         Command::PutModule(Box::new(PutModule {
             mode: PutMode::CreateOrUpdate(IfMatch::Any),
             request: ModuleRequest { device, id, authentication, managed_by: None },
-            fresh: self.fresh(number),
+            fresh: fresh(number, self.now),
         }))
-    }
-
-    pub fn delete_module(&self, device: DeviceId, module: ModuleId) -> Command {
-        Command::DeleteModule { device, module, precondition: IfMatch::Any }
     }
 
     pub fn open_upload(&self, device: DeviceId, number: u64, rng: &mut StdRng) -> Command {
@@ -211,10 +199,6 @@ impl CommandFactory {
             identity,
             version: (newest + 1).saturating_sub(rng.random_range(0..4)),
         }
-    }
-
-    pub fn drop_notices(&self, kind: NoticeKind, sequences: Vec<u64>) -> Command {
-        Command::DropNotices { kind, sequences }
     }
 
     pub fn update_twin(&self, identity: IdentityId, etag: &str, rng: &mut StdRng) -> Command {

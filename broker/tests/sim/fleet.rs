@@ -10,12 +10,11 @@ use ironhub_cluster::GroupId;
 use ironhub_cluster::partition::Defects;
 use ironhub_cluster::storage::StateStore;
 use ironhub_cluster::testing::workload::Workload;
-use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::job::{JobId, JobStatistics, JobType};
 use ironhub_domain::limits::TwinLimits;
 use ironhub_domain::partition::{Command, JobCommand, JobRowsAction, Outcome, UpdateTwin};
-use ironhub_domain::registry::{DeviceRequest, Fresh, IfMatch, PutDevice, PutMode};
+use ironhub_domain::registry::{DeviceRequest, IfMatch, PutDevice, PutMode};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::TwinUpdate;
 use parking_lot::Mutex;
@@ -24,14 +23,13 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
-use crate::audited_machine::{AuditedMachine, History};
+use crate::audited_machine::{AuditedMachine, GROUPS_MAX, History};
+use crate::command_factory::fresh;
 use crate::fleet_audit::{FleetHistory, FleetMistake};
 use crate::plans::{FLOORS, Plans};
 
 /// Number of devices in each group.
 const DEVICES: u32 = 4;
-/// An upper limit for the number of groups in the simulator.
-const GROUPS_MAX: u32 = 64;
 
 /// A job that updates twins.
 struct Job {
@@ -53,6 +51,7 @@ struct Managed {
 }
 
 /// The workload for all groups.
+#[derive(Default)]
 pub struct Fleet {
     history: Arc<Mutex<History<FleetHistory>>>,
     mistake: Option<FleetMistake>,
@@ -78,14 +77,8 @@ fn update(identity: DeviceId, patch: &Value, precondition: IfMatch, now: UnixMs)
 
 impl Fleet {
     pub fn new(mistake: Option<FleetMistake>) -> (Self, Arc<Mutex<History<FleetHistory>>>) {
-        let history = Arc::new(Mutex::new(History::default()));
-        let fleet = Self {
-            history: history.clone(),
-            mistake,
-            managed: BTreeMap::new(),
-            numbers: HashMap::new(),
-            clock: 0,
-        };
+        let fleet = Self { mistake, ..Self::default() };
+        let history = fleet.history.clone();
         (fleet, history)
     }
 
@@ -124,12 +117,7 @@ fn put(id: DeviceId, number: u64, now: UnixMs) -> Command {
     Command::PutDevice(Box::new(PutDevice {
         mode: PutMode::CreateOrUpdate(IfMatch::Any),
         request: DeviceRequest::new(id),
-        fresh: Fresh {
-            generation: number.to_string(),
-            etag: format!("etag-{number}"),
-            keys: SymmetricKeys::default(),
-            now,
-        },
+        fresh: fresh(number, now),
     }))
 }
 
@@ -268,7 +256,7 @@ impl Workload for Fleet {
     ) -> Result<(), String> {
         self.numbers.get(&number).ok_or("unknown command number")?;
         self.managed.entry(group).or_default().acknowledged += 1;
-        self.history.lock().broken.clone().map_or(Ok(()), Err)
+        self.history.lock().check()
     }
 
     fn on_refused(&mut self, _group: GroupId, _number: u64) {}
@@ -279,9 +267,7 @@ impl Workload for Fleet {
         store: &dyn StateStore,
         acknowledged: &[u64],
     ) -> Result<(), String> {
-        if let Some(broken) = &self.history.lock().broken {
-            return Err(broken.clone());
-        }
+        self.history.lock().check()?;
         let managed = self.managed.entry(group).or_default();
         match managed.done {
             Some(count) if acknowledged.len() >= count => managed.check_done(group, store),

@@ -11,19 +11,18 @@ use ironhub_cluster::storage::{Area, Change, StateStore};
 use ironhub_cluster::testing::memory_store::MemoryStore;
 use ironhub_cluster::testing::workload::Workload;
 use ironhub_cluster::{GroupId, StateMachine};
-use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::event::{
     AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin,
 };
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::partition::{Command, Outcome, Stream};
-use ironhub_domain::registry::{DeviceRequest, Fresh, PutDevice, PutMode};
+use ironhub_domain::registry::{DeviceRequest, PutDevice, PutMode};
 use ironhub_domain::time::UnixMs;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-/// An upper limit for the number of groups in the simulator.
-const GROUPS_MAX: u32 = 64;
+use crate::audited_machine::GROUPS_MAX;
+use crate::command_factory::fresh;
 
 /// The type of a command, which determines what its acknowledgement guarantees.
 enum Sent {
@@ -75,12 +74,7 @@ impl Telemetry {
     fn device(&mut self, number: u64) -> Bytes {
         let id = DeviceId::new(&format!("new-{number}")).expect("a good id");
         self.sent.insert(number, Sent::Device(id.clone()));
-        let fresh = Fresh {
-            generation: number.to_string(),
-            etag: format!("etag-{number}"),
-            keys: SymmetricKeys::default(),
-            now: UnixMs(number),
-        };
+        let fresh = fresh(number, UnixMs(number));
         let put = PutDevice { mode: PutMode::Create, request: DeviceRequest::new(id), fresh };
         commands::encode(&Command::PutDevice(Box::new(put)))
     }

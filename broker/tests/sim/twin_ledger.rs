@@ -1,7 +1,5 @@
 //! The expected twin of a device, derived only from commands and their outcomes.
 
-use std::collections::BTreeMap;
-
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{Outcome, PatchReported, UpdateTwin};
 use ironhub_domain::registry::IfMatch;
@@ -16,8 +14,8 @@ pub struct TwinLedger {
     /// The newest `$version` of the desired properties that the device has received.
     desired_seen: u64,
     etag: String,
-    desired: BTreeMap<String, serde_json::Value>,
-    reported: BTreeMap<String, serde_json::Value>,
+    desired: Object,
+    reported: Object,
 }
 
 impl TwinLedger {
@@ -30,8 +28,8 @@ impl TwinLedger {
             reported_version: twin.reported.version,
             desired_seen: twin.desired_seen,
             etag: twin.etag(),
-            desired: BTreeMap::new(),
-            reported: BTreeMap::new(),
+            desired: Object::new(),
+            reported: Object::new(),
         }
     }
 
@@ -105,9 +103,7 @@ impl TwinLedger {
         if numbers != known {
             return Err(format!("versions are {known:?}, the outcome has {numbers:?}"));
         }
-        if !equal(&self.desired, &twin.desired.values)
-            || !equal(&self.reported, &twin.reported.values)
-        {
+        if self.desired != twin.desired.values || self.reported != twin.reported.values {
             return Err(format!("version {} has other values: {twin:?}", self.version));
         }
         Ok(())
@@ -148,7 +144,7 @@ fn accepted<'a>(
     }
 }
 
-fn merge(values: &mut BTreeMap<String, serde_json::Value>, patch: &Object) {
+fn merge(values: &mut Object, patch: &Object) {
     for (name, value) in patch {
         if value.is_null() {
             values.remove(name);
@@ -156,8 +152,4 @@ fn merge(values: &mut BTreeMap<String, serde_json::Value>, patch: &Object) {
             values.insert(name.clone(), value.clone());
         }
     }
-}
-
-fn equal(known: &BTreeMap<String, serde_json::Value>, values: &Object) -> bool {
-    known.len() == values.len() && known.iter().all(|(name, value)| values.get(name) == Some(value))
 }

@@ -2,20 +2,13 @@
 
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{Command, Outcome};
-use ironhub_domain::time::UnixMs;
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
 const OPEN_MAX: usize = 10;
 
-struct Open {
-    correlation_id: String,
-    blob_name: String,
-    expires: UnixMs,
-}
-
 /// The open uploads of a device, the oldest first.
 #[derive(Default)]
-pub struct UploadLedger(Vec<Open>);
+pub struct UploadLedger(Vec<UploadTicket>);
 
 impl UploadLedger {
     /// The correlation id of an open upload.
@@ -35,11 +28,7 @@ impl UploadLedger {
                 match outcome {
                     Outcome::Done if live < OPEN_MAX => {
                         self.0.retain(|open| *now < open.expires);
-                        self.0.push(Open {
-                            correlation_id: ticket.correlation_id.clone(),
-                            blob_name: ticket.blob_name.clone(),
-                            expires: ticket.expires,
-                        });
+                        self.0.push(ticket.clone());
                         Ok(None)
                     }
                     Outcome::Refused(HubError::TooManyUploads { .. }) if live >= OPEN_MAX => {
@@ -67,13 +56,10 @@ impl UploadLedger {
     }
 
     /// Compares the expected uploads with the stored ones.
-    pub fn check(&self, tickets: &[UploadTicket]) -> Result<(), String> {
-        let known = self.0.iter().map(|open| (&*open.correlation_id, open.expires.0));
-        let stored = tickets.iter().map(|open| (&*open.correlation_id, open.expires.0));
-        if stored.clone().eq(known.clone()) {
+    pub fn check(&self, stored: &[UploadTicket]) -> Result<(), String> {
+        if self.0 == stored {
             return Ok(());
         }
-        let (known, stored): (Vec<_>, Vec<_>) = (known.collect(), stored.collect());
-        Err(format!("uploads {known:?} are open, stored are {stored:?}"))
+        Err(format!("uploads {:?} are open, stored are {stored:?}", self.0))
     }
 }
