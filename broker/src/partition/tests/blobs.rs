@@ -30,7 +30,7 @@ fn command(number: u32, action: BlobAction) -> Command {
 }
 
 fn apply(rig: &mut Rig, number: u32, action: BlobAction) -> Result<BlobOutcome, BlobRefusal> {
-    match rig.apply_one(commands::encode(&command(number, action))) {
+    match rig.run_one(command(number, action)) {
         Outcome::Blob(outcome) => outcome,
         other => panic!("{other:?}"),
     }

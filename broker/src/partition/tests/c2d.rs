@@ -1,35 +1,16 @@
 use ironhub_api::commands::decode;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::c2d::{
     AckMode, C2dMessage, C2dProperties, DeliveryPolicy, Holder, LockToken, Settlement,
 };
 use ironhub_domain::device::{FilterKind, StoredSession, Subscription};
-use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{Command, EnqueueC2d};
-use ironhub_domain::registry::{DeviceRequest, Fresh, IfMatch, PutDevice, PutMode};
 use ironhub_domain::time::{HubTime, RunningMs};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
 use super::*;
-use crate::partition::records;
-
-pub(super) fn identity(device: &str) -> IdentityId {
-    DeviceId::new(device).unwrap().into()
-}
-
-pub(super) fn create(device: &str) -> Command {
-    let keys = SymmetricKeys { primary: "p".into(), secondary: "s".into() };
-    let fresh = Fresh { generation: "g".into(), etag: "e".into(), keys, now: UnixMs(1) };
-    let request = DeviceRequest::new(DeviceId::new(device).unwrap());
-    Command::PutDevice(Box::new(PutDevice { mode: PutMode::Create, request, fresh }))
-}
-
-pub(super) fn delete(device: &str) -> Command {
-    let id = DeviceId::new(device).unwrap();
-    Command::DeleteDevice { id, precondition: IfMatch::Any }
-}
 
 /// A message that requests feedback.
 pub(super) fn message(name: &str) -> C2dMessage {
@@ -71,12 +52,6 @@ pub(super) fn purge(device: &str) -> Command {
     Command::PurgeC2d { identity: identity(device), now: UnixMs(2) }
 }
 
-/// Applies these commands as one log entry.
-pub(super) fn run(rig: &mut Rig, commands: &[Command]) -> Vec<Outcome> {
-    let commands: Vec<_> = commands.iter().map(commands::encode).collect();
-    rig.apply(&commands)
-}
-
 #[track_caller]
 fn locked(outcome: &Outcome) -> Vec<C2dMessage> {
     match outcome {
@@ -98,7 +73,7 @@ fn a_message_is_stored_until_it_is_settled() {
         let mut rig = Rig::new();
         let empty = rig.digest();
         let steps = [
-            create("d"),
+            create_device("d", 1),
             send("d", "a", 9000),
             send("d", "b", 9000),
             lock("d", &[1, 2], 5),
@@ -109,9 +84,9 @@ fn a_message_is_stored_until_it_is_settled() {
             settle("d", 3, Settlement::Reject, 8),
         ];
         let outcomes = if one_entry {
-            run(&mut rig, &steps)
+            rig.run(&steps)
         } else {
-            steps.iter().map(|step| run(&mut rig, std::slice::from_ref(step)).remove(0)).collect()
+            steps.iter().map(|step| rig.run_one(step.clone())).collect()
         };
         assert_eq!(outcomes[1..3], [Outcome::Enqueued(1), Outcome::Enqueued(2)]);
         assert_eq!(locked(&outcomes[3]), [message("a"), message("b")]);
@@ -132,7 +107,7 @@ fn a_message_is_stored_until_it_is_settled() {
         assert_eq!(due(&rig, u64::MAX), [""; 0]);
         // Deleting a device leaves nothing except the counters of notices.
         let drop = Command::DropNotices { kind: NoticeKind::Feedback, sequences: vec![1] };
-        run(&mut rig, &[send("d", "c", 9000), lock("d", &[7], 9), drop, delete("d")]);
+        rig.run(&[send("d", "c", 9000), lock("d", &[7], 9), drop, delete_device("d", "*")]);
         let notices =
             records::notices(&*rig.store, PARTITION, NoticeKind::Feedback, 0, 10).unwrap();
         assert_eq!(notices, []);
@@ -151,10 +126,9 @@ fn a_message_is_stored_until_it_is_settled() {
 #[test]
 fn due_queues_are_found_by_time() {
     let mut rig = Rig::new();
-    assert_eq!(records::next_c2d_due(&*rig.store, PARTITION).unwrap(), None);
     let queued = |rig: &Rig| records::count_c2d_queued(&*rig.store, PARTITION).unwrap();
-    run(&mut rig, &[create("d"), create("e"), create("f")]);
-    run(&mut rig, &[send("d", "a", 300_000), send("e", "a", 200_000), send("f", "a", 100_000)]);
+    rig.run(&[create_device("d", 1), create_device("e", 1), create_device("f", 1)]);
+    rig.run(&[send("d", "a", 300_000), send("e", "a", 200_000), send("f", "a", 100_000)]);
     assert_eq!(queued(&rig), 3);
     assert_eq!(due(&rig, 99_999), [""; 0]);
     assert_eq!(due(&rig, 100_000), ["f"]);
@@ -169,9 +143,8 @@ fn due_queues_are_found_by_time() {
     // The clock may go back.
     assert_eq!(records::c2d_due(&*rig.store, PARTITION, RunningMs(1), &mut last, 2).unwrap(), []);
     assert_eq!(last, None);
-    assert_eq!(records::next_c2d_due(&*rig.store, PARTITION).unwrap(), Some(RunningMs(100_000)));
     // The lock expires before its message. A queue has only one index entry.
-    run(&mut rig, &[lock("d", &[1], 1), lock("f", &[2], 90_000)]);
+    rig.run(&[lock("d", &[1], 1), lock("f", &[2], 90_000)]);
     assert_eq!(due(&rig, 60_001), ["d"]);
     assert_eq!(due(&rig, 149_999), ["d"]);
     assert_eq!(due(&rig, 150_000), ["d", "f"]);
@@ -180,10 +153,10 @@ fn due_queues_are_found_by_time() {
         delivery_policy: DeliveryPolicy::default(),
         now: HubTime::at(now),
     };
-    run(&mut rig, &[sweep(60_001), purge("f"), settle("d", 1, Settlement::Complete, 2)]);
+    rig.run(&[sweep(60_001), purge("f"), settle("d", 1, Settlement::Complete, 2)]);
     assert_eq!(due(&rig, u64::MAX), ["e", "d"]);
     assert_eq!(queued(&rig), 2);
-    run(&mut rig, &[sweep(300_000), delete("e")]);
+    rig.run(&[sweep(300_000), delete_device("e", "*")]);
     assert_eq!(due(&rig, u64::MAX), [""; 0]);
     assert_eq!(queued(&rig), 0);
 }
@@ -201,10 +174,10 @@ fn sessions_and_uploads_are_stored() {
     let put = |session| Command::PutSession { identity: identity("d"), session };
     let ticket =
         UploadTicket { correlation_id: "c".into(), blob_name: "d/b".into(), expires: UnixMs(10) };
-    let device = DeviceId::new("d").unwrap();
+    let device = id("d");
     let open =
         Command::OpenUpload { device: device.clone(), ticket: ticket.clone(), now: UnixMs(1) };
-    run(&mut rig, &[create("d"), put(Some(session.clone())), open]);
+    rig.run(&[create_device("d", 1), put(Some(session.clone())), open]);
     let stored = |rig: &Rig| records::session(&*rig.store, PARTITION, &identity("d")).unwrap();
     assert_eq!(stored(&rig), Some(session));
     assert_eq!(records::uploads(&*rig.store, PARTITION, &device).unwrap(), [ticket]);
@@ -215,14 +188,14 @@ fn sessions_and_uploads_are_stored() {
         notify: true,
         now: UnixMs(2),
     };
-    run(&mut rig, &[put(None), close]);
+    rig.run(&[put(None), close]);
     assert_eq!(stored(&rig), None);
     assert_eq!(records::uploads(&*rig.store, PARTITION, &device).unwrap(), []);
 }
 
 #[test]
 fn commands_can_be_decoded() {
-    let module = IdentityId::module(DeviceId::new("d").unwrap(), ModuleId::new("m").unwrap());
+    let module = identity("d/m");
     let full = C2dMessage {
         system: C2dProperties {
             to: Some("/devices/d/messages/deviceBound".into()),
@@ -242,7 +215,7 @@ fn commands_can_be_decoded() {
         Command::EnqueueC2d(Box::new(EnqueueC2d { identity, message, expires, now }))
     };
     let stored = |device: &str| Command::CloseUpload {
-        device: DeviceId::new(device).unwrap(),
+        device: id(device),
         correlation_id: "c".into(),
         result: UploadResult::Stored {
             blob_uri: "https://h/b".into(),

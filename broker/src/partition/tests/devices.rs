@@ -3,39 +3,9 @@ use ironhub_domain::auth::{PolicySet, SymmetricKeys};
 use ironhub_domain::device::{Authentication, DeviceIdentity, DeviceStatus, Thumbprints};
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{Command, ConsumerGroup, HubInfo};
-use ironhub_domain::registry::{
-    AuthenticationRequest, DeviceRequest, Fresh, IfMatch, PutDevice, PutMode,
-};
+use ironhub_domain::registry::{AuthenticationRequest, DeviceRequest, IfMatch, PutMode};
 
 use super::*;
-use crate::partition::records;
-
-fn id(text: &str) -> DeviceId {
-    DeviceId::new(text).unwrap()
-}
-
-fn fresh(n: u64) -> Fresh {
-    Fresh {
-        generation: format!("generation{n}"),
-        etag: format!("etag{n}"),
-        keys: SymmetricKeys { primary: format!("p{n}"), secondary: format!("s{n}") },
-        now: UnixMs(n),
-    }
-}
-
-fn put(mode: PutMode, request: DeviceRequest, n: u64) -> Bytes {
-    let put = PutDevice { mode, request, fresh: fresh(n) };
-    commands::encode(&Command::PutDevice(Box::new(put)))
-}
-
-pub(super) fn create(device: &str, n: u64) -> Bytes {
-    put(PutMode::Create, DeviceRequest::new(id(device)), n)
-}
-
-fn delete(device: &str, if_match: &str) -> Bytes {
-    let precondition = IfMatch::parse(if_match);
-    commands::encode(&Command::DeleteDevice { id: id(device), precondition })
-}
 
 fn stored(rig: &Rig, device: &str) -> Option<DeviceIdentity> {
     records::device(&*rig.store, PARTITION, &id(device)).unwrap()
@@ -52,31 +22,31 @@ fn made(outcome: Outcome) -> DeviceIdentity {
 #[test]
 fn a_device_gets_a_new_generation_when_it_is_created_again() {
     let mut rig = Rig::new();
-    let device = made(rig.apply_one(create("d", 1)));
+    let device = made(rig.run_one(create_device("d", 1)));
     assert_eq!(stored(&rig, "d"), Some(device.clone()));
     assert_eq!(
-        rig.apply_one(create("d", 2)),
+        rig.run_one(create_device("d", 2)),
         Outcome::Refused(HubError::DeviceAlreadyExists("d".into()))
     );
     assert_eq!(stored(&rig, "d"), Some(device));
-    assert_eq!(rig.apply_one(delete("d", "\"*\"")), Outcome::Deleted);
+    assert_eq!(rig.run_one(delete_device("d", "\"*\"")), Outcome::Deleted);
     assert_eq!(stored(&rig, "d"), None);
     assert_eq!(
-        rig.apply_one(delete("d", "*")),
+        rig.run_one(delete_device("d", "*")),
         Outcome::Refused(HubError::DeviceNotFound("d".into()))
     );
-    assert_eq!(made(rig.apply_one(create("d", 3))).generation, "generation3");
+    assert_eq!(made(rig.run_one(create_device("d", 3))).generation, "generation3");
 }
 
 #[test]
 fn commands_see_earlier_changes_of_the_same_log_entry() {
     let mut rig = Rig::new();
-    let outcomes = rig.apply(&[
-        create("d", 1),
-        create("d", 2),
-        delete("d", "etag1"),
-        delete("d", "*"),
-        create("d", 3),
+    let outcomes = rig.run(&[
+        create_device("d", 1),
+        create_device("d", 2),
+        delete_device("d", "etag1"),
+        delete_device("d", "*"),
+        create_device("d", 3),
     ]);
     let missing = |text: &str| Outcome::Refused(HubError::DeviceNotFound(text.into()));
     assert_eq!(outcomes[1], Outcome::Refused(HubError::DeviceAlreadyExists("d".into())));
@@ -102,7 +72,7 @@ fn updates_and_deletes_check_the_etag() {
         let rig = || {
             let mut rig = Rig::new();
             if exists {
-                rig.apply_one(create("d", 1));
+                rig.run_one(create_device("d", 1));
             }
             rig
         };
@@ -110,7 +80,7 @@ fn updates_and_deletes_check_the_etag() {
         let request =
             DeviceRequest { status: DeviceStatus::Disabled, ..DeviceRequest::new(id("d")) };
         let mut updated = rig();
-        let outcome = updated.apply_one(put(mode, request, 5));
+        let outcome = updated.run_one(put_device(mode, request, 5));
         match refused {
             Some(refused) => assert_eq!(&outcome, refused, "{if_match}"),
             None => {
@@ -122,16 +92,16 @@ fn updates_and_deletes_check_the_etag() {
                 assert_eq!(stored(&updated, "d"), Some(device));
             }
         }
-        let outcome = rig().apply_one(delete("d", if_match));
+        let outcome = rig().run_one(delete_device("d", if_match));
         assert_eq!(&outcome, refused.unwrap_or(&Outcome::Deleted), "{if_match}");
     }
     let mut rig = Rig::new();
     let upsert = |n| {
         let mode = PutMode::CreateOrUpdate(IfMatch::Any);
-        put(mode, DeviceRequest::new(id("d")), n)
+        put_device(mode, DeviceRequest::new(id("d")), n)
     };
-    assert_eq!(made(rig.apply_one(upsert(1))).generation, "generation1");
-    let updated = made(rig.apply_one(upsert(2)));
+    assert_eq!(made(rig.run_one(upsert(1))).generation, "generation1");
+    let updated = made(rig.run_one(upsert(2)));
     assert_eq!((updated.generation.as_str(), updated.etag.as_str()), ("generation1", "etag2"));
 }
 
@@ -160,7 +130,7 @@ fn all_fields_of_a_device_are_stored() {
             parent_scopes: vec!["one".into()],
             ..DeviceRequest::new(id("d"))
         };
-        rig.apply_one(put(PutMode::Create, request, 7));
+        rig.run_one(put_device(PutMode::Create, request, 7));
         let expected = DeviceIdentity {
             generation: "generation7".into(),
             etag: "etag7".into(),
@@ -182,10 +152,10 @@ fn all_fields_of_a_device_are_stored() {
 fn devices_are_counted_and_listed_in_the_order_of_their_ids() {
     let mut rig = Rig::new();
     for (n, device) in (0..).zip(["b", "a", "a-1", "c", "B"]) {
-        rig.apply_one(create(device, n));
+        rig.run_one(create_device(device, n));
     }
     let disabled = DeviceRequest { status: DeviceStatus::Disabled, ..DeviceRequest::new(id("c")) };
-    rig.apply_one(put(PutMode::Update(IfMatch::Any), disabled, 9));
+    rig.run_one(put_device(PutMode::Update(IfMatch::Any), disabled, 9));
     let list = |after: Option<&str>, max| -> Vec<String> {
         let devices = records::list_devices(&*rig.store, PARTITION, after.map(id).as_ref(), max);
         devices.unwrap().into_iter().map(|device| device.id.to_string()).collect()
@@ -204,12 +174,10 @@ fn devices_are_counted_and_listed_in_the_order_of_their_ids() {
 
 #[test]
 fn data_of_the_hub_is_in_the_system_partition() {
-    let store = Arc::new(MemoryStore::new());
-    let watermarks = Watermarks::new(0);
-    let mut machine = PartitionMachine::new(records::SYSTEM.group(), watermarks);
-    assert_eq!(records::hub(&*store).unwrap(), None);
-    assert_eq!(records::policies(&*store).unwrap(), None);
-    assert!(records::consumer_groups(&*store).unwrap().is_empty());
+    let store = MemoryStore::new();
+    assert_eq!(records::hub(&store).unwrap(), None);
+    assert_eq!(records::policies(&store).unwrap(), None);
+    assert!(records::consumer_groups(&store).unwrap().is_empty());
     let hub =
         HubInfo { name: "hub".into(), entity: "events".into(), partitions: 4, created: UnixMs(1) };
     let mut n = 0;
@@ -218,25 +186,17 @@ fn data_of_the_hub_is_in_the_system_partition() {
         format!("key{n}")
     });
     let group = |name: &str| ConsumerGroup { name: name.into(), created: UnixMs(2) };
-    let commands: Vec<_> = [
+    let commands = [
         Command::PutHub(hub.clone()),
         Command::PutPolicies(policies.clone()),
         Command::PutConsumerGroup(group("one")),
         Command::PutConsumerGroup(group("two")),
         Command::DeleteConsumerGroup("one".into()),
-    ]
-    .iter()
-    .map(commands::encode)
-    .collect();
-    let context =
-        ApplyContext { group: records::SYSTEM.group(), index: 1, term: 1, commands_version: 1 };
-    let mut tx = StateTx::new(&*store, records::SYSTEM.group());
-    let outcomes = machine.apply(context, &commands, &mut tx).unwrap();
-    assert_eq!(outcomes, vec![Outcome::Done; 5]);
-    store.write(&tx.into_changes()).unwrap();
-    assert_eq!(records::hub(&*store).unwrap(), Some(hub));
-    assert_eq!(records::policies(&*store).unwrap(), Some(policies));
-    assert_eq!(records::consumer_groups(&*store).unwrap(), [group("two")]);
+    ];
+    assert_eq!(run_in_system(&store, &commands), vec![Outcome::Done; 5]);
+    assert_eq!(records::hub(&store).unwrap(), Some(hub));
+    assert_eq!(records::policies(&store).unwrap(), Some(policies));
+    assert_eq!(records::consumer_groups(&store).unwrap(), [group("two")]);
 }
 
 #[test]

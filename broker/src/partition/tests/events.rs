@@ -120,12 +120,12 @@ fn trimmed_events_are_deleted() {
     let before = rig.store.bytes();
     let old_reader_saw = rig.all();
     let mark = TrimMark { stream: Stream::BUILT_IN, sequence: 3, offset: old_reader_saw[3].offset };
-    assert_eq!(rig.apply_one(commands::encode(&Command::TrimEvents(mark))), Outcome::Done);
+    assert_eq!(rig.run_one(Command::TrimEvents(mark)), Outcome::Done);
     assert!(rig.store.bytes() < before);
     assert_eq!(bodies(&rig.all()), ["d", "e", "f", "g"]);
     assert_eq!(rig.all(), old_reader_saw[3..]);
     let digest = rig.digest();
-    rig.apply_one(commands::encode(&Command::TrimEvents(mark)));
+    rig.run_one(Command::TrimEvents(mark));
     assert_eq!(rig.digest(), digest, "repeating the command changes nothing");
     assert_eq!(Rig::over(rig.store).reader().bounds().first_sequence, 3);
 }
@@ -136,7 +136,7 @@ fn retention_trims_whole_rows_by_age_and_by_bytes() {
         let mut rig = Rig::new();
         fill(&mut rig);
         if let Some(command) = trim_command(&rig.reader(), &retention, UnixMs(now)).unwrap() {
-            assert_eq!(rig.apply_one(commands::encode(&command)), Outcome::Done);
+            assert_eq!(rig.run_one(command), Outcome::Done);
             let log = rig.reader().bounds();
             assert_eq!(log.bytes() == 0, left.is_empty());
             let again = trim_command(&rig.reader(), &retention, UnixMs(now)).unwrap();
@@ -216,14 +216,14 @@ fn each_event_log_has_its_own_sequence_numbers_and_rows() {
     assert_eq!(bodies(&rig, OTHER), others, "after a restart");
     let mut rig = rig;
     let mark = TrimMark { stream: OTHER, sequence: 2, offset: 0 };
-    rig.apply_one(commands::encode(&Command::TrimEvents(mark)));
+    rig.run_one(Command::TrimEvents(mark));
     assert_eq!(bodies(&rig, OTHER), others[2..]);
-    rig.apply_one(commands::encode(&Command::MoveCursor { stream: OTHER, sequence: 3 }));
-    assert_eq!(crate::partition::records::cursor(&*rig.store, PARTITION, OTHER).unwrap(), 3);
-    rig.apply_one(commands::encode(&Command::DeleteStream(OTHER)));
+    rig.run_one(Command::MoveCursor { stream: OTHER, sequence: 3 });
+    assert_eq!(records::cursor(&*rig.store, PARTITION, OTHER).unwrap(), 3);
+    rig.run_one(Command::DeleteStream(OTHER));
     let rig = Rig::over(rig.store.clone());
     assert!(bodies(&rig, OTHER).is_empty());
-    assert_eq!(crate::partition::records::cursor(&*rig.store, PARTITION, OTHER).unwrap(), 0);
+    assert_eq!(records::cursor(&*rig.store, PARTITION, OTHER).unwrap(), 0);
     assert_eq!(bodies(&rig, Stream::BUILT_IN).len(), 3);
 }
 

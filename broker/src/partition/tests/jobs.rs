@@ -1,74 +1,43 @@
 use std::ops::ControlFlow;
 
 use ironhub_api::commands::decode;
-use ironhub_cluster::testing::MemoryStore;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{IdentityId, ModuleId};
 use ironhub_domain::job::{
     DeviceJob, DeviceJobError, DeviceJobStatus, JobId, JobStatistics, JobType,
 };
-use ironhub_domain::limits::{JOB_ROWS_AT_ONCE, TwinLimits};
+use ironhub_domain::limits::JOB_ROWS_AT_ONCE;
 use ironhub_domain::method::MethodAnswer;
-use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAction, UpdateTwin};
-use ironhub_domain::registry::IfMatch;
+use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAction};
 use ironhub_domain::twin::{Twin, TwinUpdate};
 
-use super::devices::create;
 use super::*;
-use crate::partition::records;
 
 fn job(id: &str) -> JobId {
     JobId::new(id).unwrap()
 }
 
-fn device(id: &str) -> IdentityId {
-    IdentityId::device(DeviceId::new(id).unwrap())
+fn target(id: &str, job_type: JobType, devices: &[&str]) -> Command {
+    let identities = devices.iter().map(|id| identity(id)).collect();
+    Command::Job(JobCommand::Target { job: job(id), job_type, identities, now: UnixMs(5) })
 }
 
-fn target(id: &str, job_type: JobType, devices: &[&str]) -> Bytes {
-    let identities = devices.iter().map(|id| device(id)).collect();
-    commands::encode(&Command::Job(JobCommand::Target {
-        job: job(id),
-        job_type,
-        identities,
-        now: UnixMs(5),
-    }))
+fn update(id: &str, of: &str) -> Command {
+    let patch = TwinUpdate::parse_patch(br#"{"tags":{"a":1}}"#).unwrap();
+    Command::Job(JobCommand::UpdateTwin { job: job(id), update: twin_update(of, patch, "*") })
 }
 
-fn update(id: &str, of: &str) -> Bytes {
-    let update = Box::new(UpdateTwin {
-        identity: device(of),
-        update: TwinUpdate::parse_patch(br#"{"tags":{"a":1}}"#).unwrap(),
-        assigned: None,
-        precondition: IfMatch::Any,
-        limits: TwinLimits::DEFAULT,
-        now: UnixMs(6),
-    });
-    commands::encode(&Command::Job(JobCommand::UpdateTwin { job: job(id), update }))
+fn update_row(id: &str, of: &str, update: DeviceJobUpdate) -> Command {
+    let identity = identity(of);
+    Command::Job(JobCommand::UpdateDeviceJob { job: job(id), identity, update, now: UnixMs(7) })
 }
 
-fn update_row(id: &str, of: &str, update: DeviceJobUpdate) -> Bytes {
-    let identity = device(of);
-    commands::encode(&Command::Job(JobCommand::UpdateDeviceJob {
-        job: job(id),
-        identity,
-        update,
-        now: UnixMs(7),
-    }))
-}
-
-fn update_rows(id: &str, action: JobRowsAction) -> Bytes {
-    commands::encode(&Command::Job(JobCommand::UpdateRows {
-        job: job(id),
-        action,
-        after: None,
-        now: UnixMs(8),
-    }))
+fn update_rows(id: &str, action: JobRowsAction) -> Command {
+    Command::Job(JobCommand::UpdateRows { job: job(id), action, after: None, now: UnixMs(8) })
 }
 
 fn rows(store: &MemoryStore, id: &str, after: Option<&str>) -> Vec<DeviceJob> {
     let mut rows = Vec::new();
-    let after = after.map(device);
+    let after = after.map(identity);
     records::visit_device_jobs(store, PARTITION, &job(id), after.as_ref(), &mut |row| {
         rows.push(row);
         ControlFlow::Continue(())
@@ -88,7 +57,7 @@ fn counts(store: &MemoryStore, id: &str) -> JobStatistics {
 
 #[test]
 fn job_commands_can_be_decoded() {
-    let module = IdentityId::module(DeviceId::new("d").unwrap(), ModuleId::new("m").unwrap());
+    let module = identity("d/m");
     let answer = MethodAnswer { status: -7, payload: Bytes::from_static(b"{}") };
     let failure = DeviceJobError::new(&HubError::DeviceDisconnected);
     let update_row = |update| {
@@ -109,7 +78,7 @@ fn job_commands_can_be_decoded() {
         update_row(DeviceJobUpdate::Finish(Err(failure))),
         update_rows(JobRowsAction::Cancel, None),
         update_rows(JobRowsAction::Expire, Some(module.clone())),
-        update_rows(JobRowsAction::Resume, Some(device("d"))),
+        update_rows(JobRowsAction::Resume, Some(identity("d"))),
         update_rows(JobRowsAction::Delete, None),
     ] {
         let bytes = commands::encode(&command);
@@ -120,23 +89,23 @@ fn job_commands_can_be_decoded() {
 #[test]
 fn counters_follow_the_results_and_repeated_commands_change_nothing() {
     let mut rig = Rig::new();
-    rig.apply(&[create("a", 1), create("b", 1), create("c", 1)]);
+    rig.run(&[create_device("a", 1), create_device("b", 1), create_device("c", 1)]);
     let first = target("j", JobType::UpdateTwin, &["a", "b", "c", "gone"]);
-    assert_eq!(rig.apply_one(first.clone()), Outcome::Affected(4));
+    assert_eq!(rig.run_one(first.clone()), Outcome::Affected(4));
     assert_eq!(counts(&rig.store, "j"), JobStatistics::of_targets(4));
-    rig.apply(&[update("j", "a"), update("j", "a"), update("j", "gone")]);
+    rig.run(&[update("j", "a"), update("j", "a"), update("j", "gone")]);
     let expected =
         JobStatistics { devices: 4, succeeded: 1, failed: 1, pending: 2, ..Default::default() };
     assert_eq!(counts(&rig.store, "j"), expected);
 
     // After a restart, the job runner repeats its commands.
     let mut rig = Rig::over(rig.store.clone());
-    rig.apply(&[first, update_rows("j", JobRowsAction::Resume)]);
-    rig.apply(&["a", "b", "c", "gone", "a"].map(|of| update("j", of)));
+    rig.run(&[first, update_rows("j", JobRowsAction::Resume)]);
+    rig.run(&["a", "b", "c", "gone", "a"].map(|of| update("j", of)));
     let expected = JobStatistics { devices: 4, succeeded: 3, failed: 1, ..Default::default() };
     assert_eq!(counts(&rig.store, "j"), expected);
     for of in ["a", "b", "c"] {
-        let twin = records::twin(&*rig.store, PARTITION, &device(of)).unwrap().unwrap();
+        let twin = records::twin(&*rig.store, PARTITION, &identity(of)).unwrap().unwrap();
         assert_eq!(twin.version, Twin::new(UnixMs(1)).version + 1, "{of}");
     }
 }
@@ -144,13 +113,13 @@ fn counters_follow_the_results_and_repeated_commands_change_nothing() {
 #[test]
 fn each_job_has_separate_results() {
     let mut rig = Rig::new();
-    rig.apply_one(create("a", 1));
-    rig.apply(&[
+    rig.run_one(create_device("a", 1));
+    rig.run(&[
         target("j", JobType::DeviceMethod, &["a", "b"]),
         target("j2", JobType::UpdateTwin, &["a"]),
     ]);
     let answer = MethodAnswer { status: 200, payload: Bytes::from_static(b"[1]") };
-    rig.apply(&[
+    rig.run(&[
         update_row("j", "a", DeviceJobUpdate::Start),
         update_row("j", "a", DeviceJobUpdate::Finish(Ok(answer.clone()))),
         update_row("j", "b", DeviceJobUpdate::Start),
@@ -158,38 +127,35 @@ fn each_job_has_separate_results() {
     let expected = JobStatistics { devices: 2, succeeded: 1, running: 1, ..Default::default() };
     assert_eq!(counts(&rig.store, "j"), expected);
     let row =
-        records::device_job(&*rig.store, PARTITION, &job("j"), &device("a")).unwrap().unwrap();
+        records::device_job(&*rig.store, PARTITION, &job("j"), &identity("a")).unwrap().unwrap();
     assert_eq!((row.outcome, row.start, row.end), (Some(answer), Some(UnixMs(7)), Some(UnixMs(7))));
     assert_eq!(rows(&rig.store, "j", Some("a")).len(), 1);
-    rig.apply_one(update_rows("j", JobRowsAction::Resume));
+    rig.run_one(update_rows("j", JobRowsAction::Resume));
     let lost =
-        records::device_job(&*rig.store, PARTITION, &job("j"), &device("b")).unwrap().unwrap();
+        records::device_job(&*rig.store, PARTITION, &job("j"), &identity("b")).unwrap().unwrap();
     assert_eq!(lost.status, DeviceJobStatus::Failed);
     assert_eq!(lost.error.unwrap().code, "OutcomeUnknown");
 
     let mut all = Vec::new();
-    let after = device("a");
+    let after = identity("a");
     records::visit_all_device_jobs(&*rig.store, PARTITION, Some((&job("j"), &after)), &mut |row| {
         all.push((row.job, row.identity));
         ControlFlow::Continue(())
     })
     .unwrap();
-    assert_eq!(all, [(job("j"), device("b")), (job("j2"), device("a"))]);
+    assert_eq!(all, [(job("j"), identity("b")), (job("j2"), identity("a"))]);
 }
 
 #[test]
 fn deleting_a_job_deletes_its_results() {
     let mut rig = Rig::new();
-    rig.apply_one(create("a", 1));
+    rig.run_one(create_device("a", 1));
     let before = rig.digest();
     let names: Vec<String> = (0..JOB_ROWS_AT_ONCE).map(|n| format!("d{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    rig.apply(&[
-        target("j", JobType::UpdateTwin, &names),
-        target("j", JobType::UpdateTwin, &["a"]),
-    ]);
+    rig.run(&[target("j", JobType::UpdateTwin, &names), target("j", JobType::UpdateTwin, &["a"])]);
     let Outcome::JobRows { changed, last: Some(last) } =
-        rig.apply_one(update_rows("j", JobRowsAction::Delete))
+        rig.run_one(update_rows("j", JobRowsAction::Delete))
     else {
         panic!("one row is left");
     };
@@ -200,7 +166,7 @@ fn deleting_a_job_deletes_its_results() {
         after: Some(last),
         now: UnixMs(9),
     };
-    let outcome = rig.apply_one(commands::encode(&Command::Job(rest)));
+    let outcome = rig.run_one(Command::Job(rest));
     assert_eq!(outcome, Outcome::JobRows { changed: 1, last: None });
     assert_eq!(rig.digest(), before);
 }

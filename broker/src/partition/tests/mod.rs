@@ -17,18 +17,82 @@ use bytes::Bytes;
 use ironhub_cluster::storage::{StateStore, StateTx, StateView};
 use ironhub_cluster::testing::MemoryStore;
 use ironhub_cluster::{ApplyContext, ApplyError, StateMachine};
+use ironhub_domain::auth::SymmetricKeys;
 use ironhub_domain::event::{
     AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Event, Origin,
 };
-use ironhub_domain::ids::{DeviceId, PartitionId};
-use ironhub_domain::partition::{Outcome, Stream};
+use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
+use ironhub_domain::limits::TwinLimits;
+use ironhub_domain::partition::{Command, Outcome, Stream, UpdateTwin};
+use ironhub_domain::registry::{DeviceRequest, Fresh, IfMatch, PutDevice, PutMode};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::twin::TwinUpdate;
 
-use super::{EventReader, PartitionMachine, Watermarks, commands};
+use super::{EventReader, PartitionMachine, Watermarks, commands, records};
+
+fn id(text: &str) -> DeviceId {
+    DeviceId::new(text).unwrap()
+}
+
+/// Parses `d`, or `d/m` for a module.
+fn identity(text: &str) -> IdentityId {
+    match text.split_once('/') {
+        Some((device, module)) => IdentityId::module(id(device), ModuleId::new(module).unwrap()),
+        None => IdentityId::device(id(text)),
+    }
+}
+
+fn fresh(n: u64) -> Fresh {
+    Fresh {
+        generation: format!("generation{n}"),
+        etag: format!("etag{n}"),
+        keys: SymmetricKeys { primary: format!("p{n}"), secondary: format!("s{n}") },
+        now: UnixMs(n),
+    }
+}
+
+fn put_device(mode: PutMode, request: DeviceRequest, n: u64) -> Command {
+    Command::PutDevice(Box::new(PutDevice { mode, request, fresh: fresh(n) }))
+}
+
+fn create_device(device: &str, n: u64) -> Command {
+    put_device(PutMode::Create, DeviceRequest::new(id(device)), n)
+}
+
+fn delete_device(device: &str, if_match: &str) -> Command {
+    Command::DeleteDevice { id: id(device), precondition: IfMatch::parse(if_match) }
+}
+
+fn twin_update(name: &str, update: TwinUpdate, if_match: &str) -> Box<UpdateTwin> {
+    Box::new(UpdateTwin {
+        identity: identity(name),
+        update,
+        assigned: None,
+        precondition: IfMatch::parse(if_match),
+        limits: TwinLimits::DEFAULT,
+        now: UnixMs(5),
+    })
+}
+
+fn patch_twin(name: &str, body: &str) -> Command {
+    Command::UpdateTwin(twin_update(name, TwinUpdate::parse_patch(body.as_bytes()).unwrap(), "*"))
+}
+
+/// Applies commands as the first log entry of the system partition.
+fn run_in_system(store: &MemoryStore, commands: &[Command]) -> Vec<Outcome> {
+    let group = records::SYSTEM.group();
+    let commands: Vec<_> = commands.iter().map(commands::encode).collect();
+    let context = ApplyContext { group, index: 1, term: 1, commands_version: 1 };
+    let mut machine = PartitionMachine::new(group, Watermarks::new(0));
+    let mut tx = StateTx::new(store, group);
+    let outcomes = machine.apply(context, &commands, &mut tx).unwrap();
+    store.write(&tx.into_changes()).unwrap();
+    outcomes
+}
 
 pub(crate) fn origin(device: &str) -> Origin {
     Origin {
-        device: DeviceId::new(device).unwrap(),
+        device: id(device),
         module: None,
         generation: "generation".into(),
         auth: AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey },
@@ -97,6 +161,15 @@ impl Rig {
 
     pub(crate) fn apply_one(&mut self, command: Bytes) -> Outcome {
         self.apply(&[command]).remove(0)
+    }
+
+    /// Encodes commands, and applies them as one log entry.
+    fn run(&mut self, commands: &[Command]) -> Vec<Outcome> {
+        self.apply(&commands.iter().map(commands::encode).collect::<Vec<_>>())
+    }
+
+    fn run_one(&mut self, command: Command) -> Outcome {
+        self.run(&[command]).remove(0)
     }
 
     pub(crate) fn reader(&self) -> EventReader {

@@ -3,10 +3,9 @@ use ironhub_domain::notice::{FeedbackStatus, Notice, NoticeKind};
 use ironhub_domain::partition::{Command, Records};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
-use super::c2d::{create, delete, identity, purge, run, send};
+use super::c2d::{purge, send};
 use super::*;
 use crate::partition::machine::Logs;
-use crate::partition::records;
 use crate::partition::transaction::Transaction;
 
 fn read(rig: &Rig, kind: NoticeKind, from: u64, max: usize) -> Vec<(u64, Notice)> {
@@ -35,10 +34,10 @@ fn numbered(expected: &[(u64, &str)]) -> Vec<(u64, String)> {
 #[test]
 fn notices_are_read_in_order_and_deleted_one_by_one() {
     let mut rig = Rig::new();
-    run(&mut rig, &[create("d"), create("e")]);
+    rig.run(&[create_device("d", 1), create_device("e", 1)]);
     assert_eq!(feedback(&rig, 0, 9), []);
-    run(&mut rig, &[send("d", "a", 9), send("d", "b", 9), purge("d")]);
-    run(&mut rig, &[send("e", "c", 9), purge("e"), send("d", "f", 9), purge("d")]);
+    rig.run(&[send("d", "a", 9), send("d", "b", 9), purge("d")]);
+    rig.run(&[send("e", "c", 9), purge("e"), send("d", "f", 9), purge("d")]);
     let all = numbered(&[(1, "a"), (2, "b"), (3, "c"), (4, "f")]);
     assert_eq!(feedback(&rig, 0, 9), all);
     assert_eq!(feedback(&rig, 2, 2), all[1..3]);
@@ -47,18 +46,15 @@ fn notices_are_read_in_order_and_deleted_one_by_one() {
     let expected = Notice::Feedback {
         original_message_id: "c".into(),
         identity: identity("e"),
-        generation: "g".into(),
+        generation: "generation1".into(),
         status: FeedbackStatus::Purged,
         at: UnixMs(2),
     };
     assert_eq!(read(&rig, NoticeKind::Feedback, 3, 1), [(3, expected)]);
-    run(
-        &mut rig,
-        &[drop(NoticeKind::Feedback, &[3, 1, 1, 99]), drop(NoticeKind::FileUpload, &[2])],
-    );
+    rig.run(&[drop(NoticeKind::Feedback, &[3, 1, 1, 99]), drop(NoticeKind::FileUpload, &[2])]);
     assert_eq!(feedback(&rig, 0, 9), numbered(&[(2, "b"), (4, "f")]));
     // Sequence numbers are not reused, even if the newest notice was deleted.
-    run(&mut rig, &[drop(NoticeKind::Feedback, &[2, 4]), send("d", "g", 9), purge("d")]);
+    rig.run(&[drop(NoticeKind::Feedback, &[2, 4]), send("d", "g", 9), purge("d")]);
     assert_eq!(feedback(&rig, 0, 9), numbered(&[(5, "g")]));
 }
 
@@ -66,20 +62,20 @@ fn notices_are_read_in_order_and_deleted_one_by_one() {
 fn deleting_a_device_deletes_only_its_own_feedback() {
     for one_entry in [true, false] {
         let mut rig = Rig::new();
-        let mut steps = vec![create("d"), create("d2"), create("c")];
+        let mut steps = vec![create_device("d", 1), create_device("d2", 1), create_device("c", 1)];
         for device in ["c", "d", "d2", "d"] {
             steps.extend([send(device, device, 9), purge(device)]);
         }
-        steps.push(delete("d"));
+        steps.push(delete_device("d", "*"));
         if one_entry {
-            run(&mut rig, &steps);
+            rig.run(&steps);
         } else {
             for step in steps {
-                run(&mut rig, &[step]);
+                rig.run_one(step);
             }
         }
         assert_eq!(feedback(&rig, 0, 9), numbered(&[(1, "c"), (3, "d2")]));
-        run(&mut rig, &[create("d"), send("d", "new", 9), purge("d")]);
+        rig.run(&[create_device("d", 1), send("d", "new", 9), purge("d")]);
         assert_eq!(feedback(&rig, 0, 9), numbered(&[(1, "c"), (3, "d2"), (5, "new")]));
     }
 }
@@ -87,8 +83,8 @@ fn deleting_a_device_deletes_only_its_own_feedback() {
 #[test]
 fn file_upload_notifications_have_a_separate_queue() {
     let mut rig = Rig::new();
-    run(&mut rig, &[create("d"), send("d", "a", 9), purge("d")]);
-    let device = DeviceId::new("d").unwrap();
+    rig.run(&[create_device("d", 1), send("d", "a", 9), purge("d")]);
+    let device = id("d");
     let ticket =
         UploadTicket { correlation_id: "c".into(), blob_name: "d/b".into(), expires: UnixMs(10) };
     let close = Command::CloseUpload {
@@ -102,7 +98,7 @@ fn file_upload_notifications_have_a_separate_queue() {
         notify: true,
         now: UnixMs(3),
     };
-    run(&mut rig, &[Command::OpenUpload { device: device.clone(), ticket, now: UnixMs(1) }, close]);
+    rig.run(&[Command::OpenUpload { device: device.clone(), ticket, now: UnixMs(1) }, close]);
     let expected = Notice::FileUpload {
         device,
         blob_uri: "https://h/b".into(),
@@ -113,7 +109,7 @@ fn file_upload_notifications_have_a_separate_queue() {
     };
     assert_eq!(read(&rig, NoticeKind::FileUpload, 0, 9), [(1, expected.clone())]);
     // Unlike feedback, file upload notifications remain after their device was deleted.
-    run(&mut rig, &[delete("d")]);
+    rig.run(&[delete_device("d", "*")]);
     assert_eq!(read(&rig, NoticeKind::FileUpload, 0, 9), [(1, expected)]);
     assert_eq!(feedback(&rig, 0, 9), []);
 }
@@ -159,7 +155,7 @@ fn if_there_are_too_many_notices_the_oldest_are_deleted() {
     assert_eq!(read(0), [(5, notice(5))]);
     assert_eq!(read(NOTICES_MAX + 4), [(NOTICES_MAX + 4, notice(8))]);
     change(&mut |transaction| {
-        transaction.drop_feedback_of(&DeviceId::new("d").unwrap()).unwrap();
+        transaction.drop_feedback_of(&id("d")).unwrap();
     });
     assert_eq!(read(0), []);
 }

@@ -27,7 +27,7 @@ fn a_start_position_resolves_to_the_first_event_after_it() {
         let offset =
             all.iter().find(|e| e.sequence == trimmed).map_or(log.next_offset, |e| e.offset);
         let mark = TrimMark { stream: Stream::BUILT_IN, sequence: trimmed, offset };
-        rig.apply_one(commands::encode(&Command::TrimEvents(mark)));
+        rig.run_one(Command::TrimEvents(mark));
         let all = rig.all();
         let reader = rig.reader();
         let log = reader.bounds();
@@ -122,7 +122,7 @@ fn positions_and_retention_cross_the_gaps_of_restores() {
     for (now, remaining) in [(1050, 17), (1500, 2), (3000, 1), (5000, 0)] {
         let limits = Retention { age_ms: 0, bytes_max: Some(1 << 20) };
         let trim = retention::trim_command(&reader, &limits, UnixMs(now)).unwrap().unwrap();
-        rig.apply_one(commands::encode(&trim));
+        rig.run_one(trim);
         assert_eq!(rig.all().len(), remaining);
     }
 }

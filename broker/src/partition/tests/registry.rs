@@ -4,51 +4,27 @@ use ironhub_api::commands::decode;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::device::{DeviceStatus, Presence};
 use ironhub_domain::document::{Document, DocumentKind};
-use ironhub_domain::ids::IdentityId;
-use ironhub_domain::limits::TwinLimits;
-use ironhub_domain::partition::{Command, UpdateTwin};
-use ironhub_domain::registry::{DeviceRequest, Fresh, IfMatch, PutDevice, PutMode};
-use ironhub_domain::twin::TwinUpdate;
+use ironhub_domain::partition::Command;
+use ironhub_domain::registry::{DeviceRequest, IfMatch, PutMode};
 use serde_json::Value;
 
 use super::*;
 use crate::partition::index::{self, RegistryCounts};
-use crate::partition::records;
 
-fn id(text: &str) -> DeviceId {
-    DeviceId::new(text).unwrap()
-}
-
-fn identity(text: &str) -> IdentityId {
-    IdentityId::device(id(text))
-}
-
-fn put(device: &str, status: DeviceStatus) -> Bytes {
+fn put(device: &str, status: DeviceStatus) -> Command {
     put_request(DeviceRequest { status, ..DeviceRequest::new(id(device)) })
 }
 
-fn put_below(device: &str, parent: &str) -> Bytes {
+fn put_below(device: &str, parent: &str) -> Command {
     let parent_scopes = vec![parent.to_owned()];
     put_request(DeviceRequest { parent_scopes, ..DeviceRequest::new(id(device)) })
 }
 
-fn put_request(request: DeviceRequest) -> Bytes {
-    let fresh = Fresh {
-        generation: "g".into(),
-        etag: "e".into(),
-        keys: SymmetricKeys { primary: "p".into(), secondary: "s".into() },
-        now: UnixMs(1),
-    };
-    let mode = PutMode::CreateOrUpdate(IfMatch::Any);
-    commands::encode(&Command::PutDevice(Box::new(PutDevice { mode, request, fresh })))
+fn put_request(request: DeviceRequest) -> Command {
+    put_device(PutMode::CreateOrUpdate(IfMatch::Any), request, 1)
 }
 
-fn delete(device: &str) -> Bytes {
-    let precondition = IfMatch::Any;
-    commands::encode(&Command::DeleteDevice { id: id(device), precondition })
-}
-
-fn note(device: &str, connected: bool, sequence: u64) -> Bytes {
+fn note(device: &str, connected: bool, sequence: u64) -> Command {
     let presence = Presence {
         connected,
         connection_updated: UnixMs(3),
@@ -57,24 +33,16 @@ fn note(device: &str, connected: bool, sequence: u64) -> Bytes {
         model_id: Some("dtmi:m;1".into()),
         login_received: Some(ironhub_domain::time::HubTime::at(2)),
     };
-    commands::encode(&Command::UpdatePresence { identity: identity(device), presence })
+    Command::UpdatePresence { identity: identity(device), presence }
 }
 
-fn tags(device: &str, json: &str) -> Bytes {
-    let body = format!(r#"{{"tags":{json}}}"#);
-    commands::encode(&Command::UpdateTwin(Box::new(UpdateTwin {
-        identity: identity(device),
-        update: TwinUpdate::parse_patch(body.as_bytes()).unwrap(),
-        assigned: None,
-        precondition: IfMatch::Any,
-        limits: TwinLimits::DEFAULT,
-        now: UnixMs(5),
-    })))
+fn tags(device: &str, json: &str) -> Command {
+    patch_twin(device, &format!(r#"{{"tags":{json}}}"#))
 }
 
-fn index_tags(paths: &[&str]) -> Bytes {
+fn index_tags(paths: &[&str]) -> Command {
     let paths = paths.iter().map(|path| (*path).to_owned()).collect();
-    commands::encode(&Command::SetIndexedTags(paths))
+    Command::SetIndexedTags(paths)
 }
 
 fn found(rig: &Rig, name: &str, value: impl Into<Value>) -> Vec<String> {
@@ -87,8 +55,8 @@ fn found(rig: &Rig, name: &str, value: impl Into<Value>) -> Vec<String> {
 fn counters_and_indexes_follow_identities_and_presence() {
     use DeviceStatus::{Disabled, Enabled};
     let mut rig = Rig::new();
-    let mut check = |command: Bytes, counts: (u64, u64, u64), disabled: &[&str], up: &[&str]| {
-        rig.apply_one(command);
+    let mut check = |command: Command, counts: (u64, u64, u64), disabled: &[&str], up: &[&str]| {
+        rig.run_one(command);
         let (devices, disabled_count, connected) = counts;
         let expected = RegistryCounts { devices, disabled: disabled_count, connected };
         assert_eq!(records::counts(&*rig.store, PARTITION).unwrap(), expected);
@@ -104,8 +72,8 @@ fn counters_and_indexes_follow_identities_and_presence() {
     check(note("b", true, 5), (2, 2, 2), &["a", "b"], &["a", "b"]);
     check(note("b", false, 4), (2, 2, 2), &["a", "b"], &["a", "b"]);
     check(note("b", false, 6), (2, 2, 1), &["a", "b"], &["a"]);
-    check(delete("a"), (1, 1, 0), &["b"], &[]);
-    check(delete("a"), (1, 1, 0), &["b"], &[]);
+    check(delete_device("a", "*"), (1, 1, 0), &["b"], &[]);
+    check(delete_device("a", "*"), (1, 1, 0), &["b"], &[]);
     check(put("b", Enabled), (1, 0, 0), &[], &[]);
 }
 
@@ -113,7 +81,7 @@ fn counters_and_indexes_follow_identities_and_presence() {
 fn an_index_is_read_page_by_page_in_the_order_of_ids() {
     let mut rig = Rig::new();
     for device in ["c", "a", "b", "a-1"] {
-        rig.apply_one(put(device, DeviceStatus::Disabled));
+        rig.run_one(put(device, DeviceStatus::Disabled));
     }
     let value = index::index_value(&"disabled".into()).unwrap();
     let mut after = None;
@@ -135,12 +103,12 @@ fn the_parent_index_follows_each_change() {
     let [first, second] = ["ms-azure-iot-edge://gw1-1", "ms-azure-iot-edge://gw2-1"];
     let children = |rig: &Rig| [first, second].map(|parent| found(rig, index::PARENT, parent));
     for device in ["a", "b"] {
-        rig.apply_one(put_below(device, first));
+        rig.run_one(put_below(device, first));
     }
     assert_eq!(children(&rig), [vec!["a", "b"], vec![]]);
-    rig.apply_one(put_below("a", second));
+    rig.run_one(put_below("a", second));
     assert_eq!(children(&rig), [["b"], ["a"]]);
-    rig.apply_one(delete("b"));
+    rig.run_one(delete_device("b", "*"));
     assert_eq!(children(&rig), [vec![], vec!["a"]]);
 }
 
@@ -148,22 +116,22 @@ fn the_parent_index_follows_each_change() {
 fn the_tag_index_follows_twins_and_the_indexed_paths() {
     let mut rig = Rig::new();
     for device in ["a", "b"] {
-        rig.apply_one(put(device, DeviceStatus::Enabled));
+        rig.run_one(put(device, DeviceStatus::Enabled));
     }
-    rig.apply_one(tags("a", r#"{"floor":1,"at":{"city":"Ulm"}}"#));
+    rig.run_one(tags("a", r#"{"floor":1,"at":{"city":"Ulm"}}"#));
     assert!(found(&rig, "tags.floor", 1).is_empty(), "the path is not indexed yet");
-    rig.apply_one(index_tags(&["at.city", "floor"]));
+    rig.run_one(index_tags(&["at.city", "floor"]));
     assert_eq!(found(&rig, "tags.floor", 1.0), ["a"]);
     assert_eq!(found(&rig, "tags.at.city", "Ulm"), ["a"]);
-    rig.apply_one(tags("b", r#"{"floor":1}"#));
+    rig.run_one(tags("b", r#"{"floor":1}"#));
     assert_eq!(found(&rig, "tags.floor", 1), ["a", "b"]);
-    rig.apply_one(tags("a", r#"{"floor":2,"at":null}"#));
+    rig.run_one(tags("a", r#"{"floor":2,"at":null}"#));
     assert_eq!(found(&rig, "tags.floor", 1), ["b"]);
     assert_eq!(found(&rig, "tags.floor", 2), ["a"]);
     assert!(found(&rig, "tags.at.city", "Ulm").is_empty());
-    rig.apply_one(delete("b"));
+    rig.run_one(delete_device("b", "*"));
     assert!(found(&rig, "tags.floor", 1).is_empty());
-    rig.apply_one(index_tags(&["other"]));
+    rig.run_one(index_tags(&["other"]));
     assert!(found(&rig, "tags.floor", 2).is_empty(), "the entries of a removed path are deleted");
     assert_eq!(records::indexed_tags(&*rig.store, PARTITION).unwrap(), ["other"]);
 }
@@ -171,8 +139,8 @@ fn the_tag_index_follows_twins_and_the_indexed_paths() {
 #[test]
 fn presence_records_can_be_read_and_commands_decoded() {
     let mut rig = Rig::new();
-    rig.apply_one(put("a", DeviceStatus::Enabled));
-    rig.apply_one(note("a", true, 9));
+    rig.run_one(put("a", DeviceStatus::Enabled));
+    rig.run_one(note("a", true, 9));
     let presence = records::presence(&*rig.store, PARTITION, &identity("a")).unwrap().unwrap();
     assert_eq!((presence.sequence, presence.last_activity), (9, UnixMs(4)));
     assert_eq!(presence.model_id.as_deref(), Some("dtmi:m;1"));

@@ -2,47 +2,19 @@ use ironhub_api::records::Record;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, SymmetricKeys};
 use ironhub_domain::device::{Authentication, ModuleIdentity, Thumbprints};
-use ironhub_domain::ids::{IdentityId, ModuleId};
+use ironhub_domain::ids::ModuleId;
 use ironhub_domain::limits::TwinLimits;
-use ironhub_domain::partition::{Command, IdentityPut, PatchReported, PutWithTwin, UpdateTwin};
+use ironhub_domain::partition::{Command, IdentityPut, PatchReported, PutWithTwin};
 use ironhub_domain::registry::{
-    AuthenticationRequest, DeviceRequest, Fresh, IfMatch, ImportItem, ModuleRequest, PutDevice,
-    PutMode, PutModule, RegistryOperation,
+    AuthenticationRequest, IfMatch, ImportItem, ModuleRequest, PutDevice, PutMode, PutModule,
+    RegistryOperation,
 };
 use ironhub_domain::twin::{Twin, TwinChange, TwinUpdate, parse};
 
 use super::*;
-use crate::partition::records;
-
-fn id(text: &str) -> DeviceId {
-    DeviceId::new(text).unwrap()
-}
 
 fn module_id(text: &str) -> ModuleId {
     ModuleId::new(text).unwrap()
-}
-
-/// Parses `d`, or `d/m` for a module.
-fn identity(text: &str) -> IdentityId {
-    match text.split_once('/') {
-        Some((device, module)) => IdentityId::module(id(device), module_id(module)),
-        None => IdentityId::device(id(text)),
-    }
-}
-
-fn fresh(n: u64) -> Fresh {
-    Fresh {
-        generation: format!("generation{n}"),
-        etag: format!("etag{n}"),
-        keys: SymmetricKeys { primary: format!("p{n}"), secondary: format!("s{n}") },
-        now: UnixMs(n),
-    }
-}
-
-fn create_device(text: &str) -> Bytes {
-    let request = DeviceRequest::new(id(text));
-    let put = PutDevice { mode: PutMode::Create, request, fresh: fresh(1) };
-    commands::encode(&Command::PutDevice(Box::new(put)))
 }
 
 fn module_request(device: &str, module: &str) -> ModuleRequest {
@@ -54,38 +26,27 @@ fn module_request(device: &str, module: &str) -> ModuleRequest {
     }
 }
 
-fn put_module(mode: PutMode, request: ModuleRequest, n: u64) -> Bytes {
-    commands::encode(&Command::PutModule(Box::new(PutModule { mode, request, fresh: fresh(n) })))
+fn put_module(mode: PutMode, request: ModuleRequest, n: u64) -> Command {
+    Command::PutModule(Box::new(PutModule { mode, request, fresh: fresh(n) }))
 }
 
-fn create_module(device: &str, module: &str) -> Bytes {
+fn create_module(device: &str, module: &str) -> Command {
     put_module(PutMode::Create, module_request(device, module), 2)
 }
 
-fn update(name: &str, update: TwinUpdate, if_match: &str) -> Bytes {
-    commands::encode(&Command::UpdateTwin(Box::new(UpdateTwin {
-        identity: identity(name),
-        update,
-        assigned: None,
-        precondition: IfMatch::parse(if_match),
-        limits: TwinLimits::DEFAULT,
-        now: UnixMs(5),
-    })))
+fn update(name: &str, update: TwinUpdate, if_match: &str) -> Command {
+    Command::UpdateTwin(twin_update(name, update, if_match))
 }
 
-fn patch(name: &str, body: &str) -> Bytes {
-    update(name, TwinUpdate::parse_patch(body.as_bytes()).unwrap(), "*")
-}
-
-fn report(name: &str, body: &str, if_version: Option<u64>) -> Bytes {
-    commands::encode(&Command::PatchReported(Box::new(PatchReported {
+fn report(name: &str, body: &str, if_version: Option<u64>) -> Command {
+    Command::PatchReported(Box::new(PatchReported {
         number: None,
         identity: identity(name),
         patch: parse::parse_reported(body.as_bytes()).unwrap(),
         if_version,
         limits: TwinLimits::CLASSIC,
         now: UnixMs(6),
-    })))
+    }))
 }
 
 fn stored(rig: &Rig, name: &str) -> Option<Twin> {
@@ -108,14 +69,14 @@ fn changed(outcome: Outcome) -> TwinChange {
 #[test]
 fn updated_twins_are_stored() {
     let mut rig = Rig::new();
-    rig.apply(&[create_device("d"), create_module("d", "m")]);
+    rig.run(&[create_device("d", 1), create_module("d", "m")]);
     for name in ["d", "d/m"] {
         assert_eq!(stored(&rig, name), None);
         let body = r#"{"tags":{"t":[0,{"n":[]}]},
             "properties":{"desired":{"a":{"b":1.0,"c":-0,"d":4503599627370495},"x":null}}}"#;
-        let change = changed(rig.apply_one(patch(name, body)));
+        let change = changed(rig.run_one(patch_twin(name, body)));
         assert_eq!(stored(&rig, name), Some(change.twin));
-        let change = changed(rig.apply_one(report(name, r#"{"r":{"e":1e-7}}"#, Some(1))));
+        let change = changed(rig.run_one(report(name, r#"{"r":{"e":1e-7}}"#, Some(1))));
         let twin = stored(&rig, name).unwrap();
         assert_eq!(twin, change.twin);
         assert_eq!(
@@ -124,7 +85,7 @@ fn updated_twins_are_stored() {
                 .as_bytes()
         );
         let see = Command::MarkDesiredSeen { identity: identity(name), version: 2 };
-        assert_eq!(rig.apply_one(commands::encode(&see)), Outcome::Done);
+        assert_eq!(rig.run_one(see), Outcome::Done);
         assert_eq!(stored(&rig, name).unwrap(), Twin { desired_seen: 2, ..twin });
     }
 }
@@ -132,19 +93,19 @@ fn updated_twins_are_stored() {
 #[test]
 fn preconditions_are_part_of_the_command() {
     let mut rig = Rig::new();
-    rig.apply_one(create_device("d"));
+    rig.run_one(create_device("d", 1));
     let tags = || TwinUpdate::parse_replace(br#"{"tags":{"a":1}}"#).unwrap();
     let stale =
         |current: &str| Outcome::Refused(HubError::PreconditionFailed { current: current.into() });
-    assert_eq!(rig.apply_one(update("d", tags(), "\"x\"")), stale("AAAAAAAAAAE="));
-    assert_eq!(rig.apply_one(update("d", tags(), "")), stale("AAAAAAAAAAE="));
-    assert_eq!(rig.apply_one(report("d", "{}", Some(2))), stale("1"));
+    assert_eq!(rig.run_one(update("d", tags(), "\"x\"")), stale("AAAAAAAAAAE="));
+    assert_eq!(rig.run_one(update("d", tags(), "")), stale("AAAAAAAAAAE="));
+    assert_eq!(rig.run_one(report("d", "{}", Some(2))), stale("1"));
     assert_eq!(stored(&rig, "d"), None);
-    changed(rig.apply_one(update("d", tags(), "\"x\", \"AAAAAAAAAAE=\"")));
-    let outcome = rig.apply_one(report("d", &format!(r#"{{"a":"{}"}}"#, "x".repeat(4096)), None));
+    changed(rig.run_one(update("d", tags(), "\"x\", \"AAAAAAAAAAE=\"")));
+    let outcome = rig.run_one(report("d", &format!(r#"{{"a":"{}"}}"#, "x".repeat(4096)), None));
     changed(outcome);
     let too_much = report("d", &format!(r#"{{"b":"{}"}}"#, "x".repeat(4096)), None);
-    let outcome = rig.apply_one(too_much);
+    let outcome = rig.run_one(too_much);
     assert!(
         matches!(&outcome, Outcome::Refused(HubError::InvalidArgument(why)) if why.contains("8192")),
         "the limits are the command's: {outcome:?}"
@@ -165,13 +126,13 @@ fn an_identity_and_its_twin_are_stored_by_one_command() {
                 (IdentityPut::Device(PutDevice { mode, request, fresh: fresh(3) }), twin)
             }
             RegistryOperation::PutModule { mode, request, twin } => {
-                rig.apply_one(create_device("d"));
+                rig.run_one(create_device("d", 1));
                 (IdentityPut::Module(PutModule { mode, request, fresh: fresh(3) }), twin)
             }
             other => panic!("{other:?}"),
         };
         let put = PutWithTwin { identity, twin: twin.unwrap(), limits: TwinLimits::CLASSIC };
-        let applied = match rig.apply_one(commands::encode(&Command::PutWithTwin(Box::new(put)))) {
+        let applied = match rig.run_one(Command::PutWithTwin(Box::new(put))) {
             Outcome::DeviceWithTwin(device, change) => {
                 let found = records::device(&*rig.store, PARTITION, &id("d")).unwrap();
                 assert_eq!(found, Some(*device));
@@ -212,7 +173,7 @@ fn all_fields_of_a_module_are_stored() {
             managed_by: Some("edge".into()),
             ..module_request("d", "m")
         };
-        let outcomes = rig.apply(&[create_device("d"), put_module(PutMode::Create, request, 7)]);
+        let outcomes = rig.run(&[create_device("d", 1), put_module(PutMode::Create, request, 7)]);
         let expected = ModuleIdentity {
             device: id("d"),
             id: module_id("m"),
@@ -232,20 +193,20 @@ fn all_fields_of_a_module_are_stored() {
 fn the_modules_of_a_device_do_not_include_those_of_similar_ids() {
     let mut rig = Rig::new();
     for device in ["d", "d1", "d-", "c"] {
-        rig.apply_one(create_device(device));
-        rig.apply(&[create_module(device, "m2"), create_module(device, "m1")]);
+        rig.run_one(create_device(device, 1));
+        rig.run(&[create_module(device, "m2"), create_module(device, "m1")]);
     }
-    rig.apply_one(create_module("d", "$edgeHub"));
+    rig.run_one(create_module("d", "$edgeHub"));
     assert_eq!(modules(&rig, "d"), ["$edgeHub", "m1", "m2"]);
     let delete = |if_match: &str| {
         let device = id("d");
         let module = module_id("m1");
         let precondition = IfMatch::parse(if_match);
-        commands::encode(&Command::DeleteModule { device, module, precondition })
+        Command::DeleteModule { device, module, precondition }
     };
     let stale = Outcome::Refused(HubError::PreconditionFailed { current: "etag2".into() });
-    assert_eq!(rig.apply_one(delete("\"etag1\"")), stale);
-    assert_eq!(rig.apply_one(delete("\"etag2\"")), Outcome::Deleted);
+    assert_eq!(rig.run_one(delete("\"etag1\"")), stale);
+    assert_eq!(rig.run_one(delete("\"etag2\"")), Outcome::Deleted);
     assert_eq!(modules(&rig, "d"), ["$edgeHub", "m2"]);
     for device in ["d1", "d-", "c"] {
         assert_eq!(modules(&rig, device), ["m1", "m2"], "{device}");
@@ -256,20 +217,18 @@ fn the_modules_of_a_device_do_not_include_those_of_similar_ids() {
 #[test]
 fn commands_see_earlier_changes_of_modules_and_twins_in_the_same_log_entry() {
     let mut rig = Rig::new();
-    let precondition = IfMatch::Any;
-    let delete = commands::encode(&Command::DeleteDevice { id: id("d"), precondition });
-    rig.apply(&[create_device("d"), create_module("d", "old"), report("d/old", "{}", None)]);
-    rig.apply(&[create_device("d2"), create_module("d2", "m"), report("d2/m", "{}", None)]);
+    rig.run(&[create_device("d", 1), create_module("d", "old"), report("d/old", "{}", None)]);
+    rig.run(&[create_device("d2", 1), create_module("d2", "m"), report("d2/m", "{}", None)]);
     let digest = |rig: &Rig| (stored(rig, "d2/m"), modules(rig, "d2"));
     let of_others = digest(&rig);
-    let outcomes = rig.apply(&[
+    let outcomes = rig.run(&[
         create_module("d", "new"),
-        patch("d/new", r#"{"tags":{"a":1}}"#),
-        patch("d", r#"{"tags":{"a":1}}"#),
-        patch("d", r#"{"tags":{"b":1}}"#),
-        delete,
-        patch("d/new", r#"{"tags":{"a":1}}"#),
-        create_device("d"),
+        patch_twin("d/new", r#"{"tags":{"a":1}}"#),
+        patch_twin("d", r#"{"tags":{"a":1}}"#),
+        patch_twin("d", r#"{"tags":{"b":1}}"#),
+        delete_device("d", "*"),
+        patch_twin("d/new", r#"{"tags":{"a":1}}"#),
+        create_device("d", 1),
         create_module("d", "new"),
     ]);
     assert_eq!(changed(outcomes[3].clone()).twin.version, 4);
@@ -284,9 +243,8 @@ fn commands_see_earlier_changes_of_modules_and_twins_in_the_same_log_entry() {
 
 #[test]
 fn authorities_are_in_the_system_partition() {
-    let store = Arc::new(MemoryStore::new());
-    let mut machine = PartitionMachine::new(records::SYSTEM.group(), Watermarks::new(0));
-    assert!(records::authorities(&*store).unwrap().is_empty());
+    let store = MemoryStore::new();
+    assert!(records::authorities(&store).unwrap().is_empty());
     let authority = |name: &str| Authority {
         name: name.into(),
         certificate: Bytes::from_static(b"\x30\x00der"),
@@ -306,20 +264,12 @@ fn authorities_are_in_the_system_partition() {
         name: name.into(),
         precondition: IfMatch::parse(if_match),
     };
-    let commands: Vec<_> =
-        [put("one"), put("two"), delete("ONE", "\"x\""), delete("ONE", "\"etag-one\"")]
-            .iter()
-            .map(commands::encode)
-            .collect();
-    let context =
-        ApplyContext { group: records::SYSTEM.group(), index: 1, term: 1, commands_version: 1 };
-    let mut tx = StateTx::new(&*store, records::SYSTEM.group());
-    let outcomes = machine.apply(context, &commands, &mut tx).unwrap();
+    let commands = [put("one"), put("two"), delete("ONE", "\"x\""), delete("ONE", "\"etag-one\"")];
+    let outcomes = run_in_system(&store, &commands);
     assert_eq!(outcomes[1], Outcome::Authority(Box::new(authority("two"))));
     let stale = HubError::PreconditionFailed { current: "etag-one".into() };
     assert_eq!(outcomes[2..], [Outcome::Refused(stale), Outcome::Deleted]);
-    store.write(&tx.into_changes()).unwrap();
-    assert_eq!(records::authorities(&*store).unwrap(), [authority("two")]);
+    assert_eq!(records::authorities(&store).unwrap(), [authority("two")]);
 }
 
 /// Whether a command was refused, or stops the replica because it cannot be read.
@@ -334,14 +284,14 @@ fn is_refused(outcome: &Result<Vec<Outcome>, ApplyError>) -> bool {
 #[test]
 fn an_invalid_module_or_twin_command_changes_nothing() {
     let mut rig = Rig::new();
-    rig.apply(&[create_device("d"), create_module("d", "m"), report("d", "{}", None)]);
+    rig.run(&[create_device("d", 1), create_module("d", "m"), report("d", "{}", None)]);
     let digest = rig.digest();
     // The limits are the last field, and a command without them is invalid.
     let whole = [
-        patch("d", r#"{"tags":{"a":1},"properties":{"desired":{"a":1}}}"#),
+        patch_twin("d", r#"{"tags":{"a":1},"properties":{"desired":{"a":1}}}"#),
         report("d", r#"{"a":1}"#, None),
     ];
-    for command in whole {
+    for command in whole.iter().map(commands::encode) {
         for end in 1..16 {
             let outcome = rig.try_apply(&[command.slice(..end)]);
             assert!(is_refused(&outcome), "{:?} {outcome:?}", &command[..end]);
