@@ -9,29 +9,16 @@ use ironhub_domain::auth::{PolicySet, connection_host};
 use crate::blob::ConnectionStrings;
 use crate::client::atomic_file::write_secret;
 
-/// Returns a function that writes `hub.env` with the current keys. `storage` returns the connection strings of the hub's
-/// own storage.
-pub fn hub_env_writer<F: Fn() -> ConnectionStrings>(
-    data_dir: &Path,
-    hostname: &str,
-    entity: &str,
-    storage: F,
-) -> impl Fn(&PolicySet) -> anyhow::Result<()> + use<F> {
-    let dir = data_dir.to_owned();
-    let hostname = connection_host(hostname).to_owned();
-    let entity = entity.to_owned();
-    move |policies| write_hub_env(&dir, &hostname, &entity, policies, &storage())
-}
-
 /// Writes `hub.env` with the connection strings for services and for the command line. `storage` contains those of the
 /// hub's own storage.
-fn write_hub_env(
+pub(super) fn write_hub_env(
     dir: &Path,
     hostname: &str,
     entity: &str,
     policies: &PolicySet,
     storage: &ConnectionStrings,
 ) -> anyhow::Result<()> {
+    let hostname = connection_host(hostname);
     let owner = policies.get("iothubowner").context("the hub has no policy named iothubowner")?;
     let key = &owner.keys.primary;
     let mut text = format!(

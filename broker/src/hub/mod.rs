@@ -6,7 +6,7 @@
 pub(crate) mod disk_levels;
 pub(crate) mod guard;
 mod housekeeping;
-pub(crate) mod hub_env;
+mod hub_env;
 mod initial_state;
 mod leading;
 #[cfg(test)]

@@ -1,7 +1,6 @@
-//! Signals, and the channel that tells sessions that the node stops.
+//! The signals that stop the node, and those that must not.
 
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::watch;
 
 /// Waits for the first SIGTERM or SIGINT.
 pub async fn wait_for_signal() -> std::io::Result<()> {
@@ -29,9 +28,4 @@ pub fn survive_maintenance() -> std::io::Result<()> {
         });
     }
     Ok(())
-}
-
-/// Creates a channel that tells all sessions when the node stops, with the value `true`.
-pub fn channel() -> (watch::Sender<bool>, watch::Receiver<bool>) {
-    watch::channel(false)
 }

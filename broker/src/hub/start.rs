@@ -12,11 +12,12 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
+use super::hub_env::write_hub_env;
 use super::initial_state::{self, InitialState, bootstrap_hub};
 use super::leading::{self, Started};
 use super::services::Services;
 use super::worker::start_worker;
-use super::{Environment, LinkServer, StopMode, housekeeping, hub_env};
+use super::{Environment, LinkServer, StopMode, housekeeping};
 use crate::blob::Storage;
 use crate::config::LiveSettings;
 use crate::frontends::adapters::AdapterContext;
@@ -37,7 +38,7 @@ use crate::net::gradual_close::{self, GradualClose, LeavingPace};
 use crate::net::{authorities, certificates, tls};
 use crate::router::{HubState, Router};
 use crate::{clock, metrics};
-use ironhub_domain::auth::further_names;
+use ironhub_domain::auth::{PolicySet, further_names};
 use ironhub_domain::partition::HubInfo;
 
 /// Time after which the hub starts without the partitions that have no leader yet. Elections take about a second.
@@ -339,10 +340,11 @@ impl Parts {
         let Environment { config, addresses, partitions, .. } = environment;
         let host = https_host(&facts.hub_host, addresses);
         let endpoint = blob.endpoint().clone();
-        let write =
-            hub_env::hub_env_writer(&config.data_dir, &facts.hub_host, &info.entity, move || {
-                endpoint.connection_strings(&host)
-            });
+        let dir = config.data_dir.clone();
+        let (hostname, entity) = (facts.hub_host.clone(), info.entity.clone());
+        let write = move |policies: &PolicySet| {
+            write_hub_env(&dir, &hostname, &entity, policies, &endpoint.connection_strings(&host))
+        };
         if partitions[0].led_term().is_some() {
             write(&self.router.policies())?;
         }

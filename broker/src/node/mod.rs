@@ -70,7 +70,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     }
     // Bind first, so that an occupied port is reported immediately. Connections are accepted later.
     let listeners = Arc::new(Listeners::bind(&config.listeners)?);
-    let (drain, draining) = shutdown::channel();
+    let (drain, draining) = tokio::sync::watch::channel(false);
     let admin = Arc::new(Admin::default());
     let ready = admin.clone();
     let status = admin.clone();

@@ -23,9 +23,7 @@ pub use blobs::{
     blob, blob_container, blob_containers, blob_with_content, deleted_blob_containers, file,
     file_ids, has_files, lease_clock, staged_block, staged_blocks, visit_blobs, visit_stagings,
 };
-pub use c2d::{
-    c2d_due, c2d_message, c2d_queue, count_c2d_queued, next_c2d_due, notices, session, uploads,
-};
+pub use c2d::{c2d_due, c2d_message, c2d_queue, count_c2d_queued, notices, session, uploads};
 pub use document::{count_documents, cursor, document, document_in, documents, visit_documents};
 pub use ids::AppliedIds;
 pub(super) use jobs::decode_row as decode_device_job;
@@ -34,9 +32,7 @@ pub use jobs::{
     visit_jobs_of_device,
 };
 pub use merge_join::{visit_with_presences, visit_with_twins};
-pub use registry::{
-    count_indexed, counts, indexed_tags, list_indexed, presence, visit_devices, visit_modules,
-};
+pub use registry::{count_indexed, counts, indexed_tags, list_indexed, presence, visit_modules};
 
 /// The system partition, which contains the data of the hub itself.
 pub const SYSTEM: PartitionId = PartitionId::System;

@@ -126,8 +126,33 @@ impl Records for Transaction<'_, '_> {
         Ok(())
     }
 
+    /// Changes the set of indexed tags. Deletes the entries of removed paths, and reads all twins to add the entries of
+    /// new paths.
     fn set_indexed_tags(&mut self, paths: &[String]) -> Result<(), StorageError> {
-        self.change_indexed_tags(paths)
+        let before = self.indexed_tags()?;
+        for path in before.iter().filter(|path| !paths.contains(path)) {
+            let range = keys::index::of_name(self.partition, &index::tag(path));
+            for key in self.tx.list(&range, usize::MAX, |key, _| Ok(Some(key.to_vec())))? {
+                self.tx.delete(key);
+            }
+        }
+        let new: Vec<String> =
+            paths.iter().filter(|path| !before.contains(path)).cloned().collect();
+        if !new.is_empty() {
+            let mut entries = Vec::new();
+            self.tx.try_scan(&keys::twins(self.partition), |key, value| {
+                let twin = decode(value)?;
+                if let Some(identity) = keys::key_identity(key) {
+                    for (name, value) in index::of_twin(Some(&twin), &new) {
+                        entries.push(keys::index::entry(self.partition, &name, &value, &identity));
+                    }
+                }
+                Ok(ControlFlow::Continue(()))
+            })?;
+            entries.into_iter().for_each(|key| self.tx.put(key, Vec::new()));
+        }
+        self.put(keys::indexed_tags(self.partition), &paths.to_vec());
+        Ok(())
     }
 
     fn document(&self, kind: DocumentKind, id: &str) -> Result<Option<Document>, StorageError> {
@@ -326,15 +351,46 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn push_notice(&mut self, notice: &Notice) -> Result<(), StorageError> {
-        self.append_notice(notice)
+        let kind = notice.kind();
+        let mut counters = self.notice_counters(kind)?;
+        self.put(keys::c2d::notice(self.partition, kind, counters.next), notice);
+        if let Notice::Feedback { identity, .. } = notice {
+            let by_device = keys::c2d::feedback_of(self.partition, &identity.device, counters.next);
+            self.tx.put(by_device, Vec::new());
+        }
+        counters.next += 1;
+        counters.count += 1;
+        while counters.count > NOTICES_MAX {
+            let Some(oldest) = self.oldest_notice(kind, counters)? else { break };
+            self.remove_notice(kind, oldest)?;
+            counters.first = oldest + 1;
+            counters.count -= 1;
+        }
+        self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
+        Ok(())
     }
 
     fn drop_notices(&mut self, kind: NoticeKind, sequences: &[u64]) -> Result<(), StorageError> {
-        self.remove_notices(kind, sequences)
+        let mut counters = self.notice_counters(kind)?;
+        let before = counters;
+        for sequence in sequences {
+            if self.remove_notice(kind, *sequence)? {
+                counters.count = counters.count.saturating_sub(1);
+            }
+        }
+        if counters != before {
+            // Readers then skip the deleted range.
+            counters.first = self.oldest_notice(kind, counters)?.unwrap_or(counters.next);
+            self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
+        }
+        Ok(())
     }
 
     fn drop_feedback_of(&mut self, device: &DeviceId) -> Result<(), StorageError> {
-        self.remove_feedback_of(device)
+        let range = keys::c2d::all_feedback_of(self.partition, device);
+        let sequences =
+            self.tx.list(&range, usize::MAX, |key, _| Ok(keys::c2d::sequence_of(key)))?;
+        self.drop_notices(NoticeKind::Feedback, &sequences)
     }
 
     fn blobs(&mut self) -> &mut dyn BlobRecords<Error = StorageError> {
@@ -447,35 +503,6 @@ impl Transaction<'_, '_> {
             self.put(key, counts);
         }
     }
-
-    /// Changes the set of indexed tags. Deletes the entries of removed paths, and reads all twins to add the entries of
-    /// new paths.
-    fn change_indexed_tags(&mut self, paths: &[String]) -> Result<(), StorageError> {
-        let before = self.indexed_tags()?;
-        for path in before.iter().filter(|path| !paths.contains(path)) {
-            let range = keys::index::of_name(self.partition, &index::tag(path));
-            for key in self.tx.list(&range, usize::MAX, |key, _| Ok(Some(key.to_vec())))? {
-                self.tx.delete(key);
-            }
-        }
-        let new: Vec<String> =
-            paths.iter().filter(|path| !before.contains(path)).cloned().collect();
-        if !new.is_empty() {
-            let mut entries = Vec::new();
-            self.tx.try_scan(&keys::twins(self.partition), |key, value| {
-                let twin = decode(value)?;
-                if let Some(identity) = keys::key_identity(key) {
-                    for (name, value) in index::of_twin(Some(&twin), &new) {
-                        entries.push(keys::index::entry(self.partition, &name, &value, &identity));
-                    }
-                }
-                Ok(ControlFlow::Continue(()))
-            })?;
-            entries.into_iter().for_each(|key| self.tx.put(key, Vec::new()));
-        }
-        self.put(keys::indexed_tags(self.partition), &paths.to_vec());
-        Ok(())
-    }
 }
 
 fn is_disabled(device: &DeviceIdentity) -> bool {
@@ -484,49 +511,6 @@ fn is_disabled(device: &DeviceIdentity) -> bool {
 
 /// The queues of notices. An additional index finds the feedback of a device.
 impl Transaction<'_, '_> {
-    fn append_notice(&mut self, new: &Notice) -> Result<(), StorageError> {
-        let kind = new.kind();
-        let mut counters = self.notice_counters(kind)?;
-        self.put(keys::c2d::notice(self.partition, kind, counters.next), new);
-        if let Notice::Feedback { identity, .. } = new {
-            let by_device = keys::c2d::feedback_of(self.partition, &identity.device, counters.next);
-            self.tx.put(by_device, Vec::new());
-        }
-        counters.next += 1;
-        counters.count += 1;
-        while counters.count > NOTICES_MAX {
-            let Some(oldest) = self.oldest_notice(kind, counters)? else { break };
-            self.remove_notice(kind, oldest)?;
-            counters.first = oldest + 1;
-            counters.count -= 1;
-        }
-        self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
-        Ok(())
-    }
-
-    fn remove_notices(&mut self, kind: NoticeKind, sequences: &[u64]) -> Result<(), StorageError> {
-        let mut counters = self.notice_counters(kind)?;
-        let before = counters;
-        for sequence in sequences {
-            if self.remove_notice(kind, *sequence)? {
-                counters.count = counters.count.saturating_sub(1);
-            }
-        }
-        if counters != before {
-            // Readers then skip the deleted range.
-            counters.first = self.oldest_notice(kind, counters)?.unwrap_or(counters.next);
-            self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
-        }
-        Ok(())
-    }
-
-    fn remove_feedback_of(&mut self, device: &DeviceId) -> Result<(), StorageError> {
-        let range = keys::c2d::all_feedback_of(self.partition, device);
-        let sequences =
-            self.tx.list(&range, usize::MAX, |key, _| Ok(keys::c2d::sequence_of(key)))?;
-        self.remove_notices(NoticeKind::Feedback, &sequences)
-    }
-
     fn notice_counters(&self, kind: NoticeKind) -> Result<NoticeCounters, StorageError> {
         Ok(self.tx.read(&keys::c2d::notice_counters(self.partition, kind))?.unwrap_or_default())
     }

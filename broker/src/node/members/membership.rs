@@ -63,7 +63,7 @@ mod clock_json {
 }
 
 /// A node of the hub.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeEntry {
     /// `HOST:PORT` of its cluster port.
     pub(crate) address: String,
@@ -82,14 +82,7 @@ pub(crate) struct NodeEntry {
 impl Membership {
     /// The document of a new hub.
     pub(crate) fn of_founder(node: NodeId, address: String, zone: String) -> Self {
-        let entry = NodeEntry {
-            address,
-            zone,
-            incarnation: 0,
-            instance: String::new(),
-            draining: false,
-            stop_turn: 0,
-        };
+        let entry = NodeEntry { address, zone, ..NodeEntry::default() };
         Self {
             next_serial: 1,
             nodes: BTreeMap::from([(node, entry)]),

@@ -18,6 +18,7 @@ use crate::links::{Network, Stream};
 const STEADY_TIME: Duration = Duration::from_millis(1500);
 
 /// The other nodes, and which of them this one reaches.
+#[derive(Default)]
 pub(crate) struct Neighbors {
     node: NodeId,
     /// Set when the cluster port is open.
@@ -29,12 +30,7 @@ pub(crate) struct Neighbors {
 
 impl Neighbors {
     pub(crate) fn new(node: NodeId) -> Self {
-        Self {
-            node,
-            peers: OnceLock::new(),
-            others: ArcSwap::default(),
-            connections: Mutex::default(),
-        }
+        Self { node, ..Self::default() }
     }
 
     /// Uses the connections of the cluster port from now on.

@@ -97,16 +97,15 @@ impl Replicas {
     pub(super) fn has_successor(&self) -> bool {
         let Ok(system) = self.system().map(|system| system.status()) else { return false };
         let mut others = system.members.voters.iter().map(|voter| voter.node());
-        others.any(|node| node != self.node && self.partition_without_vote(node).is_none())
+        others.any(|node| node != self.node && self.has_all_votes(node))
     }
 
-    /// The first partition in which a node has no vote. Ignores partitions whose voters are unknown because their replica here is
+    /// Whether a node has a vote in every partition. Ignores partitions whose voters are unknown because their replica here is
     /// missing or damaged.
-    fn partition_without_vote(&self, node: NodeId) -> Option<PartitionId> {
-        let lacking = self.statuses().into_iter().find(|(_, status)| {
-            !status.members.voters.is_empty() && status.members.voter_on(node).is_none()
-        });
-        lacking.map(|(partition, _)| partition)
+    fn has_all_votes(&self, node: NodeId) -> bool {
+        self.statuses().iter().all(|(_, status)| {
+            status.members.voters.is_empty() || status.members.voter_on(node).is_some()
+        })
     }
 
     pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {

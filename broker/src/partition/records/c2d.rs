@@ -51,16 +51,6 @@ pub fn c2d_due(
     Ok(found.into_iter().map(|(_, identity)| identity).collect())
 }
 
-/// Returns the time at which the next queue of the partition is due, or `None` if there are no messages.
-pub fn next_c2d_due(
-    store: &dyn StateStore,
-    partition: PartitionId,
-) -> Result<Option<RunningMs>, StorageError> {
-    Ok(list_due(store, &keys::due_until(partition, RunningMs(u64::MAX)), 1)?
-        .first()
-        .map(|(at, _)| *at))
-}
-
 /// Returns the number of messages in all queues of the partition. Reads the index of each queue.
 pub fn count_c2d_queued(
     store: &dyn StateStore,

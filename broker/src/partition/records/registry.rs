@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
-use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
-use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::device::{ModuleIdentity, Presence};
+use ironhub_domain::ids::{IdentityId, PartitionId};
 
 use crate::partition::index::RegistryCounts;
 use crate::partition::keys;
@@ -82,18 +82,6 @@ pub fn count_indexed(
         let _ = visit(&at, count);
     }
     Ok(())
-}
-
-/// Visits the devices of a partition in the order of their ids, starting after `after`, until the visitor returns
-/// `Break`.
-pub fn visit_devices(
-    store: &dyn StateStore,
-    partition: PartitionId,
-    after: Option<&DeviceId>,
-    visit: &mut dyn FnMut(DeviceIdentity) -> ControlFlow<()>,
-) -> Result<(), StorageError> {
-    store
-        .try_scan(&keys::devices_after(partition, after), |_, value| decode(value).map(&mut *visit))
 }
 
 /// Visits the modules of a partition in the order of device and module ids, starting after `after`.
