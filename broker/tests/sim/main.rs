@@ -123,18 +123,38 @@ fn is_detected(mistake: Mistake, words: &str) {
 }
 
 #[test]
-fn mistakes_in_queues_and_sessions_are_detected() {
+fn accepting_too_many_messages_is_detected() {
     is_detected(Mistake::TooManyAccepted, "accepted with 50 live");
-    is_detected(Mistake::LockedTwice, "is given to two holders");
-    is_detected(Mistake::NotFenced, "was accepted although");
 }
 
 #[test]
-fn mistakes_in_twins_and_notices_are_detected() {
+fn delivering_a_locked_message_is_detected() {
+    is_detected(Mistake::LockedTwice, "is given to two holders");
+}
+
+#[test]
+fn a_skipped_twin_version_is_detected() {
     is_detected(Mistake::VersionSkipped, "versions are");
+}
+
+#[test]
+fn a_lost_update_of_reported_properties_is_detected() {
     is_detected(Mistake::ReportLost, "versions are");
+}
+
+#[test]
+fn lost_feedback_is_detected() {
     is_detected(Mistake::FeedbackLost, "feedback records are due");
+}
+
+#[test]
+fn a_missing_file_notification_is_detected() {
     is_detected(Mistake::FileLost, "files are due");
+}
+
+#[test]
+fn a_session_that_is_not_fenced_is_detected() {
+    is_detected(Mistake::NotFenced, "was accepted although");
 }
 
 fn is_detected_in_a_fleet(mistake: FleetMistake, words: &str) {
@@ -150,9 +170,21 @@ fn is_detected_in_a_fleet(mistake: FleetMistake, words: &str) {
 }
 
 #[test]
-fn mistakes_in_jobs_and_configurations_are_detected() {
+fn a_job_that_updates_a_twin_twice_is_detected() {
     is_detected_in_a_fleet(FleetMistake::ChangedAgain, "twice");
+}
+
+#[test]
+fn an_uncounted_job_result_is_detected() {
     is_detected_in_a_fleet(FleetMistake::NotCounted, "counted are");
+}
+
+#[test]
+fn missing_values_of_a_configuration_are_detected() {
     is_detected_in_a_fleet(FleetMistake::ValuesLost, "never come to rest");
+}
+
+#[test]
+fn a_twin_that_a_rollout_skips_is_detected() {
     is_detected_in_a_fleet(FleetMistake::OldTargetsKept, "by its configurations");
 }

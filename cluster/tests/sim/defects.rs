@@ -196,61 +196,148 @@ fn power_cuts_of_a_slow_node(seed: u64, defects: Defects) -> Result<(), String> 
 }
 
 #[test]
-fn writes_that_are_not_durable_are_noticed() {
+fn ack_before_sync_is_noticed() {
     assert_noticed(Defect::AckBeforeSync, 10, power_cut_after_answer, "was acknowledged");
-    assert_noticed(Defect::FollowerAckBeforeSync, 20, power_cut_after_answer, "was acknowledged");
-    assert_noticed(Defect::LogBeforeState, 40, random_faults, "but the state is gone");
-    assert_noticed(Defect::CompactAhead, 20, power_cuts_of_a_slow_node, "entries are lost");
-    assert_noticed(Defect::ForgetMembers, 20, random_faults, "serves nobody");
-    // `tests/storage/segments.rs` has all defects of segment files. These two show that the cluster has the files, too.
-    assert_noticed(Defect::RecordsBeforeSegments, 20, power_cuts_of_a_slow_node, "segment file");
-    assert_noticed(Defect::ForgetSegmentNames, 20, power_cuts_of_a_slow_node, "segment file");
 }
 
 #[test]
-fn votes_that_are_not_durable_are_noticed() {
+fn follower_ack_before_sync_is_noticed() {
+    assert_noticed(Defect::FollowerAckBeforeSync, 20, power_cut_after_answer, "was acknowledged");
+}
+
+#[test]
+fn applying_twice_is_noticed() {
+    // The stored applied index lags behind the state by one round, and the rounds of the replicas differ.
+    assert_noticed(Defect::ApplyTwice, 5, random_faults, STATES_DIFFER);
+}
+
+#[test]
+fn ignoring_the_term_of_an_answer_is_noticed() {
+    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "was acknowledged");
+}
+
+#[test]
+fn dropping_entries_that_a_finished_write_commits_is_noticed() {
+    assert_noticed(Defect::DropAfterPersist, 5, random_faults, STATES_DIFFER);
+}
+
+#[test]
+fn assigning_a_sequence_number_again_is_noticed() {
+    assert_noticed(Defect::ReuseSequence, 5, random_faults, STATES_DIFFER);
+}
+
+#[test]
+fn vote_before_sync_is_noticed() {
     assert_noticed(Defect::VoteBeforeSync, 400, power_cut_after_vote, "both lead");
+}
+
+#[test]
+fn forgotten_vote_is_noticed() {
     assert_noticed(Defect::ForgetVote, 400, power_cut_after_vote, "both lead");
 }
 
 #[test]
-fn defects_in_applying_entries_are_noticed() {
-    // The stored applied index lags behind the state by one round, and the rounds of the replicas differ.
-    assert_noticed(Defect::ApplyTwice, 5, random_faults, STATES_DIFFER);
-    assert_noticed(Defect::DropAfterPersist, 5, random_faults, STATES_DIFFER);
-    assert_noticed(Defect::ReuseSequence, 5, random_faults, STATES_DIFFER);
-    assert_noticed(Defect::AnnounceUnmatched, 40, random_faults, STATES_DIFFER);
+fn log_reset_before_the_state_is_flushed_is_noticed() {
+    assert_noticed(Defect::LogBeforeState, 40, random_faults, "but the state is gone");
 }
 
 #[test]
-fn defects_at_a_change_of_leader_are_noticed() {
-    assert_noticed(Defect::IgnoreTerm, 40, random_faults, "was acknowledged");
+fn log_cut_ahead_of_flushed_state_is_noticed() {
+    assert_noticed(Defect::CompactAhead, 20, power_cuts_of_a_slow_node, "entries are lost");
+}
+
+#[test]
+fn leading_before_everything_is_applied_is_noticed() {
     assert_noticed(Defect::LeadBeforeApplied, 20, random_faults, "was acknowledged");
+}
+
+#[test]
+fn queue_that_survives_a_change_of_leader_is_noticed() {
     assert_noticed(Defect::QueueSurvives, 40, random_faults, "commands are never answered");
-    assert_noticed(Defect::ReadWithoutQuorum, 10, read_at_a_deposed_leader, "was acknowledged");
+}
+
+#[test]
+fn read_without_a_quorum_is_noticed() {
+    let reason = "was acknowledged";
+    assert_noticed(Defect::ReadWithoutQuorum, 10, read_at_a_deposed_leader, reason);
+}
+
+#[test]
+fn lease_read_after_a_pause_is_noticed() {
     assert_noticed(Defect::LeaseRead, 10, pause_and_resume, "was acknowledged");
+}
+
+#[test]
+fn former_leader_that_continues_after_a_pause_is_noticed() {
     assert_noticed(Defect::LeadAfterPause, 10, pause_and_resume, "acts for group");
+}
+
+#[test]
+fn proposal_of_a_former_leadership_is_noticed() {
     assert_noticed(Defect::AcceptOldTerm, 20, random_faults, "of a former leadership took effect");
 }
 
 #[test]
-fn trusted_new_and_old_disks_are_noticed() {
+fn trusted_new_disk_is_noticed() {
     // The node bootstraps the group a second time, and votes for a leader that lacks acknowledged commands.
     assert_noticed(Defect::TrustNewDisk, 60, random_faults, "was acknowledged");
-    assert_noticed(Defect::TrustOldDisk, 40, random_faults, "was acknowledged");
 }
 
 #[test]
-fn defects_of_snapshots_are_noticed() {
+fn snapshot_of_several_views_is_noticed() {
     assert_noticed(Defect::MixedSnapshot, 20, changes_during_a_snapshot, STATES_DIFFER);
+}
+
+#[test]
+fn old_rows_in_a_snapshot_are_noticed() {
     assert_noticed(Defect::KeepOldRows, 20, snapshots_and_deletions, STATES_DIFFER);
+}
+
+#[test]
+fn trusted_partial_state_is_noticed() {
     assert_noticed(Defect::TrustPartialState, 20, random_faults, STATES_DIFFER);
 }
 
-/// The reviewer had not seen the simulator.
+// The next three defects were chosen by a reviewer who had not seen the simulator.
+
 #[test]
-fn defects_that_a_reviewer_has_chosen_are_noticed() {
+fn commitment_of_entries_that_differ_is_noticed() {
     assert_noticed(Defect::CommitUnmatched, 20, random_faults, STATES_DIFFER);
+}
+
+#[test]
+fn unknown_outcome_reported_as_a_refusal_is_noticed() {
     assert_noticed(Defect::GuessDropped, 40, random_faults, "took effect though it was refused");
+}
+
+#[test]
+fn snapshot_that_is_offered_only_once_is_noticed() {
     assert_noticed(Defect::OfferOnce, 200, random_faults, "never agree");
+}
+
+#[test]
+fn membership_change_that_is_not_durable_is_noticed() {
+    assert_noticed(Defect::ForgetMembers, 20, random_faults, "serves nobody");
+}
+
+#[test]
+fn announced_commit_of_entries_that_differ_is_noticed() {
+    assert_noticed(Defect::AnnounceUnmatched, 40, random_faults, STATES_DIFFER);
+}
+
+// `tests/storage/segments.rs` has all defects of segment files. These two show that the cluster has the files, too.
+
+#[test]
+fn applied_index_before_the_sync_of_segments_is_noticed() {
+    assert_noticed(Defect::RecordsBeforeSegments, 20, power_cuts_of_a_slow_node, "segment file");
+}
+
+#[test]
+fn segment_file_without_a_durable_name_is_noticed() {
+    assert_noticed(Defect::ForgetSegmentNames, 20, power_cuts_of_a_slow_node, "segment file");
+}
+
+#[test]
+fn trusted_old_disk_is_noticed() {
+    assert_noticed(Defect::TrustOldDisk, 40, random_faults, "was acknowledged");
 }
