@@ -165,7 +165,7 @@ pub(crate) async fn renew_key(target: Target<'_>, args: &RenewKeyArgs) -> Result
     }
     let mut identity: Identity = modify(&hub.rest(), target, args.change.if_match.as_deref(), |identity| {
         if identity.authentication.kind != AuthenticationType::Sas {
-let kind = label(identity.authentication.kind);
+            let kind = label(identity.authentication.kind);
             return Err(CommandError::Refused(format!(
                 "{target} has no keys (authentication type {kind}); to give it keys, update it with --auth key"
             )));

@@ -73,7 +73,7 @@ impl RestClient {
         self.fetch(Call::new(Method::POST, format!("/keys/{key}/{step}"))).await
     }
 
-    /// Locks out all nodes except those in `keep`, and replaces the keys that admit nodes. Returns the ids of the former, and all keys.
+    /// Locks out all nodes except those in `keep`, and replaces the keys that admit nodes. Returns all keys.
     pub async fn lock_out(&self, keep: &[NodeId]) -> Result<KeyList, ClientError> {
         let keep: Vec<String> = keep.iter().map(NodeId::to_string).collect();
         let path = format!("/keys/lock-out?keep={}", keep.join(","));

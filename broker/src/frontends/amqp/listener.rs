@@ -26,7 +26,7 @@ pub(super) enum CloseCause {
 }
 
 /// Serves a connection until either side closes it. `stream` is already decrypted. Protocol violations end only the
-/// link, connection or connection that they affect, and are logged at debug level.
+/// link, session or connection that they affect, and are logged at debug level.
 ///
 /// The connection is boxed before the future is created, and closing it is a separate box, so that the future of an idle
 /// connection is small.

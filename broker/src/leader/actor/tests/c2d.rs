@@ -13,7 +13,6 @@ use ironhub_api::session::{CloseReason, Features};
 fn messages_are_delivered_in_order_within_the_credit() {
     run_with_hub(async |hub| {
         let client = hub.connect_for_c2d(3).await;
-        // Some messages are queued before the subscription and some after it.
         hub.enqueue(&["1", "2"]).await;
         assert_eq!(bodies(&client.c2d(2).await), ["1", "2"]);
         for n in 3..=C2D_QUEUE_MAX {
