@@ -2,14 +2,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use hmac::Mac;
+use hmac::{Hmac, Mac};
 use ironhub_client::percent;
 use ironhub_net::outbound::Networks;
+use sha2::Sha256;
 
 use super::lines::LINE_BYTES_MAX;
 use super::*;
 use crate::ContainerName;
-use crate::account_key::hmac;
 use crate::sas::{ALL, Resource, SasError};
 use crate::service::ACCOUNT;
 use crate::test_state::{Endpoint, NOW, UNTIL};
@@ -68,7 +68,8 @@ async fn client_can_sign_the_url_with_the_account_key() {
     let resource = format!("/blob/{ACCOUNT}/exports");
     let signed =
         ["rcw", "", until, &resource, "", "", "", version, "c", "", "", "", "", "", "", ""];
-    let mac = hmac(&key, &signed.join("\n"));
+    let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&key).unwrap();
+    mac.update(signed.join("\n").as_bytes());
     let signature = percent::encode(&STANDARD.encode(mac.finalize().into_bytes()));
     let query = format!("sv={version}&sr=c&sp=rcw&se={until}&sig={signature}");
     // The SDKs use these addresses for the storage of a hub named localhost.
