@@ -22,7 +22,7 @@ mod random_values;
 mod registry;
 pub(crate) mod system;
 #[cfg(test)]
-mod test_steps;
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,7 +1,7 @@
 //! Tests of the lease clock with a hub in memory.
 
 use super::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 
 #[test]
 fn a_node_with_an_empty_disk_is_not_ahead_of_the_lease_clock_of_its_hub() {

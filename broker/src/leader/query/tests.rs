@@ -17,7 +17,7 @@ use super::policy_limits::QUERIES_MAX;
 use super::{QueryPage, QueryRow};
 pub(crate) use crate::hub::test_hub::run;
 use crate::hub::test_hub::{Disks, TestHub, device, module};
-use crate::leader::test_steps::{device_named, run_with_hub};
+use crate::leader::tests::{device_named, run_with_hub};
 
 const DEVICES: usize = 1200;
 /// The shared access policy of the caller.

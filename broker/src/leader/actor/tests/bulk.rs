@@ -3,7 +3,7 @@ use ironhub_domain::registry::{RegenerateRequest, bulk};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use ironhub_api::session::CloseReason;
 
 /// The errors of a bulk request, as identity and code.

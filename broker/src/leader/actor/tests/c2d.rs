@@ -6,7 +6,7 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::limits::C2D_QUEUE_MAX;
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use ironhub_api::session::{CloseReason, Features};
 
 #[test]

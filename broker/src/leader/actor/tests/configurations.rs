@@ -10,7 +10,7 @@ use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::{device_named, run_with_hub};
+use crate::leader::tests::{device_named, run_with_hub};
 
 fn id(name: &str) -> ConfigurationId {
     ConfigurationId::new(name).unwrap()

@@ -12,7 +12,7 @@ use ironhub_domain::time::UnixMs;
 
 use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::{device_named, run_with_hub};
+use crate::leader::tests::{device_named, run_with_hub};
 use ironhub_api::session::CloseReason;
 use ironhub_api::views::Credentials;
 

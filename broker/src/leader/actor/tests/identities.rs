@@ -5,7 +5,7 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use ironhub_api::session::CloseReason;
 
 #[test]

@@ -10,7 +10,7 @@ use ironhub_domain::method::MethodAnswer;
 
 use crate::hub::test_hub::*;
 use crate::leader::query::QueryRow;
-use crate::leader::test_steps::{device_named, run_with_hub};
+use crate::leader::tests::{device_named, run_with_hub};
 use crate::partition::records;
 use crate::tasks::jobs;
 

@@ -8,7 +8,7 @@ use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
 use crate::hub::test_hub::{Disks, TestHub, run};
-use crate::leader::test_steps::device_named;
+use crate::leader::tests::device_named;
 
 const LOST: PartitionId = PartitionId::Device(1);
 

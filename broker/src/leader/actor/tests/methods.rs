@@ -7,7 +7,7 @@ use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use ironhub_api::session::{CloseReason, Features};
 
 /// Runs a call until its timeout: the clock jumps ahead as soon as all tasks are idle.

@@ -4,7 +4,7 @@ use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::registry::PolicyKey;
 
 use crate::leader::Leader;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 
 fn policy(permissions: Permissions) -> Policy {
     Policy { name: "mine".into(), keys: SymmetricKeys::default(), permissions }

@@ -5,7 +5,7 @@ use ironhub_domain::device::Presence;
 use ironhub_domain::registry::IfMatch;
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use crate::partition::records;
 
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state

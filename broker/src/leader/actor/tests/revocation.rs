@@ -6,7 +6,7 @@ use ironhub_domain::registry::AuthenticationRequest;
 
 use super::credentials::*;
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use ironhub_api::session::{CloseReason, SessionStart};
 use ironhub_api::views::Credentials;
 

@@ -9,7 +9,7 @@ use ironhub_domain::routing::Routing;
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::run_with_hub;
+use crate::leader::tests::run_with_hub;
 use crate::partition::EventReader;
 
 async fn put_routes(hub: &TestHub, routes: &[(&str, &str, &str)], fallback: bool) {

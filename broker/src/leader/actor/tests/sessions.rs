@@ -6,7 +6,7 @@ use ironhub_domain::device::{FilterKind, StoredSession, Subscription};
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType, D2cMessage};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::{device_named, run_with_hub};
+use crate::leader::tests::{device_named, run_with_hub};
 use ironhub_api::session::{CloseReason, SessionStart};
 
 #[test]

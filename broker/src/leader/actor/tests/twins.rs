@@ -9,7 +9,7 @@ use ironhub_domain::hub_settings::HubSettings;
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
-use crate::leader::test_steps::{device_named, run_with_hub};
+use crate::leader::tests::{device_named, run_with_hub};
 use ironhub_api::session::{CloseReason, DeviceTwin};
 
 fn json(bytes: &[u8]) -> Value {
