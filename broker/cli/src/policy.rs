@@ -182,7 +182,8 @@ pub async fn run(command: &PolicyCommand) -> Result<(), CommandError> {
             let hub = HubConnection::find(&args.connection)?;
             let key = label(args.key);
             if args.key != Key::Swap {
-                let old = format!("the {key} key");
+                let old =
+                    if args.key == Key::Both { "a key".into() } else { format!("the {key} key") };
                 args.confirmation.ask(effects::end_policy(&hub.rest(), &args.name, &old)).await?;
             }
             let policy = hub.rest().regenerate_policy_key(&args.name, &key).await?;

@@ -6,6 +6,7 @@ import os
 import subprocess
 import time
 
+import pytest
 from azure.eventhub.exceptions import EventHubError
 
 import eventhub
@@ -78,6 +79,26 @@ def test_regenerated_key_replaces_the_old_one(hub):
         assert Registry(hub.ca, "rolled", key).request("GET", "/devices").status == status
 
 
+@pytest.mark.parametrize(
+    ("choice", "expected"),
+    [
+        ("primary", ["new", "secondaryKey"]),
+        ("secondary", ["primaryKey", "new"]),
+        ("both", ["new", "new"]),
+        ("swap", ["secondaryKey", "primaryKey"]),
+    ],
+)
+def test_each_renewal_that_the_command_line_offers_works(hub, choice, expected):
+    name = f"renewed-{choice}"
+    old = put(hub, name, rights="RegistryRead").json
+    new = json.loads(cli(hub, "policy", "renew-key", name, "--key", choice, "--json"))
+    old_keys = {old[member]: member for member in ("primaryKey", "secondaryKey")}
+    new_keys = [new["primaryKey"], new["secondaryKey"]]
+    assert [old_keys.get(key, "new") for key in new_keys] == expected
+    for key in [*old_keys, *new_keys]:
+        assert Registry(hub.ca, name, key).request("GET", "/devices").status == (200 if key in new_keys else 401)
+
+
 def test_invalid_policies_are_refused(hub):
     for name, body in [
         ("bad", {}),
@@ -90,7 +111,7 @@ def test_invalid_policies_are_refused(hub):
     ]:
         error(put(hub, name, **body), 400, "ArgumentInvalid")
     error(hub.registry.request("DELETE", "/policies/iothubowner"), 400, "ArgumentInvalid")
-    error(hub.registry.request("POST", "/policies/service/regenerate", {"key": "both"}), 400, "ArgumentInvalid")
+    error(hub.registry.request("POST", "/policies/service/regenerate", {"key": "third"}), 400, "ArgumentInvalid")
     error(hub.registry.request("POST", "/policies/nobody/regenerate", {"key": "primary"}), 404, "GenericNotFound")
 
 

@@ -116,10 +116,9 @@ async fn regenerate(call: Call<'_>) -> Result<Reply, HttpError> {
         body.allow_only(&["key"])?;
         body.required_text("key")
     })?;
-    let key = PolicyKey::parse(&key)
-        // Clients of a policy always need one valid key.
-        .filter(|key| *key != PolicyKey::Both)
-        .ok_or_else(|| HttpError::Json("key must be one of: primary, secondary, swap".into()))?;
+    let key = PolicyKey::parse(&key).ok_or_else(|| {
+        HttpError::Json("key must be one of: primary, secondary, both, swap".into())
+    })?;
     typed_reply(&write(&hub.call(RegeneratePolicyKey { name, key }).await?, call.head))
 }
 
