@@ -20,7 +20,7 @@ Update the twins of all devices on a floor, and show the progress:
   ironhub job create twin --id lights --where 'tags.floor = 1' --desired '{\"light\":\"on\"}' --wait
 
 Call a direct method on all devices at a given time:
-  ironhub job create method reboot --where '*' --start 2026-12-01T02:00:00Z
+  ironhub job create method reboot --where '*' --start 2036-12-01T02:00:00Z
 
 List all jobs, and show the progress of one:
   ironhub job list

@@ -50,7 +50,7 @@ Call reboot on all connected devices, and wait for the responses:
 
 Set a payload, a start time and a maximum execution time of ten minutes:
   ironhub job create method update --payload '{\"to\":\"1.2\"}' --where 'tags.floor = 1' \\
-    --start 2026-12-01T02:00:00Z --max-duration 10m";
+    --start 2036-12-01T02:00:00Z --max-duration 10m";
 
 /// Options of all jobs.
 #[derive(Clone, Debug, Args)]
