@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ironhub_cluster::NodeId;
-use ironhub_cluster::partition::{Envelope, MessageKind, PeerMessage, Sender, Transport, Wakeup};
+use ironhub_cluster::partition::{
+    Defect, Defects, Envelope, MessageKind, PeerMessage, Sender, Transport, Wakeup,
+};
 
 use crate::connection::RaftConnection;
 use crate::lane::Lane;
@@ -28,6 +30,7 @@ pub struct PeerTransport {
     sockets: Vec<libc::pollfd>,
     buffer: Box<[u8]>,
     next_idle_check: Instant,
+    defects: Defects,
 }
 
 impl PeerTransport {
@@ -38,7 +41,13 @@ impl PeerTransport {
             sockets: Vec::new(),
             buffer: vec![0; READ_BYTES].into(),
             next_idle_check: Instant::now() + IDLE_TIME,
+            defects: Defects::default(),
         }
+    }
+
+    /// Switches a deliberate defect on, for tests.
+    pub fn with_defects(self, defects: Defects) -> Self {
+        Self { defects, ..self }
     }
 
     /// Returns whether all messages were sent or queued.
@@ -112,6 +121,9 @@ impl Transport for PeerTransport {
                     is_sent &= self.shared.send_snapshot(to, envelope);
                 }
             }
+        }
+        if self.defects.has(Defect::HeartbeatBehindEntries) {
+            append.append(&mut control);
         }
         is_sent &= self.send_on((to, Lane::Control), sender, control);
         is_sent & self.send_on((to, Lane::Append), sender, append)

@@ -73,11 +73,13 @@ pub enum Defect {
     IgnoreFailedSync,
     /// A checkpoint continues after a failed write to a segment file.
     IgnoreFullDisk,
+    /// Heartbeats and votes use the connection of the log entries.
+    HeartbeatBehindEntries,
 }
 
 impl Defect {
     /// All defects.
-    pub const ALL: [Defect; 34] = [
+    pub const ALL: [Defect; 35] = [
         Defect::AckBeforeSync,
         Defect::ApplyTwice,
         Defect::IgnoreTerm,
@@ -112,6 +114,7 @@ impl Defect {
         Defect::SkipDamagedRows,
         Defect::IgnoreFailedSync,
         Defect::IgnoreFullDisk,
+        Defect::HeartbeatBehindEntries,
     ];
 }
 

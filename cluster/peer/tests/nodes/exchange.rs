@@ -5,7 +5,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use ironhub_cluster::NodeId;
 use ironhub_cluster::partition::limits::MESSAGE_BYTES_MAX;
-use ironhub_cluster::partition::{MessageKind, PeerMessage};
+use ironhub_cluster::partition::{Defect, Defects, MessageKind, PeerMessage};
 
 use crate::hub::{PATIENCE, TestHub, eventually};
 use crate::proxy::Proxy;
@@ -112,10 +112,20 @@ fn a_peer_that_stops_reading_costs_bounded_memory_and_is_disconnected() {
     one.reaches(&two);
 }
 
-/// The entries would need a minute. An order of arrival shows this without a clock.
 #[test]
 fn small_messages_do_not_wait_behind_entries() {
-    let hub = TestHub::new();
+    overtake_entries(Defects::default());
+}
+
+#[test]
+#[should_panic(expected = "Control waits behind entries")]
+fn heartbeat_behind_entries_is_noticed() {
+    overtake_entries(Defects::new(Some(Defect::HeartbeatBehindEntries)));
+}
+
+/// The entries would need a minute. An order of arrival shows this without a clock.
+fn overtake_entries(defects: Defects) {
+    let hub = TestHub { defects, ..TestHub::new() };
     let one = hub.start(1);
     let two = hub.start(2);
     let proxy = Proxy::start(two.address());
@@ -133,7 +143,8 @@ fn small_messages_do_not_wait_behind_entries() {
     assert!(one.send(2, MessageKind::Append, "last entry"));
     for kind in [MessageKind::Control, MessageKind::Progress, MessageKind::Commit] {
         assert!(one.send(2, kind, vec![kind as u8]));
-        eventually("the message arrives", || has_arrived(&[kind as u8]));
+        eventually("a message arrives", || has_arrived(&[kind as u8]) || has_arrived(&entry));
+        assert!(has_arrived(&[kind as u8]), "{kind:?} waits behind entries");
     }
     assert!(!has_arrived(b"last entry"));
     proxy.is_slow.store(false, Ordering::Relaxed);

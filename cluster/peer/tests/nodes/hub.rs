@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_cluster::partition::limits::TICK;
 use ironhub_cluster::partition::{
-    Envelope, HubId, MessageKind, NodeReport, PeerMessage, Sender, Transport, Wakeup,
+    Defects, Envelope, HubId, MessageKind, NodeReport, PeerMessage, Sender, Transport, Wakeup,
 };
 use ironhub_cluster::{GroupId, NodeId};
 use ironhub_peer::join::{Grant, JoinRequest, JoinToken, Refusal};
@@ -66,6 +66,7 @@ pub struct TestHub {
     pub id: HubId,
     pub secrets: Arc<watch::Sender<Arc<Secrets>>>,
     pub members: Arc<watch::Sender<Arc<Members>>>,
+    pub defects: Defects,
 }
 
 impl TestHub {
@@ -73,7 +74,8 @@ impl TestHub {
         raise_file_limit();
         let members = Arc::new(watch::Sender::default());
         let secrets = secrets(vec![authority()], &[TOKEN]);
-        Self { id: HubId([7; 16]), secrets: Arc::new(watch::Sender::new(secrets)), members }
+        let secrets = Arc::new(watch::Sender::new(secrets));
+        Self { id: HubId([7; 16]), secrets, members, defects: Defects::default() }
     }
 
     /// The same hub, as a node with these secrets sees it.
@@ -138,7 +140,8 @@ impl TestHub {
         port.attach(&engine);
         let (outgoing, queued) = mpsc::channel();
         let wakeup = Arc::new(Wakeup::new().unwrap());
-        let thread = (port.transport(), Arc::clone(&engine), Arc::clone(&wakeup));
+        let transport = port.transport().with_defects(self.defects);
+        let thread = (transport, Arc::clone(&engine), Arc::clone(&wakeup));
         std::thread::spawn(move || run_engine(thread.0, &thread.1, &thread.2, &queued));
         TestNode { identity, port, engine, handler, outgoing, wakeup }
     }
