@@ -69,6 +69,12 @@ pub fn is_full(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT))
 }
 
+/// Whether an error means that the process or the system has too many open files. The call has then changed nothing, and is
+/// repeated as on a full disk.
+pub fn is_out_of_files(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+}
+
 /// A directory of the operating system, held by one process at a time.
 pub struct FileDisk {
     path: PathBuf,

@@ -73,13 +73,25 @@ pub enum Defect {
     IgnoreFailedSync,
     /// A checkpoint continues after a failed write to a segment file.
     IgnoreFullDisk,
+    /// At the start, a segment file keeps the bytes after its stored length.
+    KeepSegmentTails,
+    /// At the start, segment files that no stream has are ignored.
+    KeepUnknownSegments,
+    /// At the start, a segment file that is too short is accepted.
+    TrustShortSegment,
+    /// The store has room however many rows wait for a checkpoint.
+    UnlimitedBuffer,
+    /// A checkpoint keeps any number of segment files open.
+    UnlimitedOpenFiles,
+    /// The thread that writes a batch also makes the checkpoint.
+    CheckpointInWrite,
     /// Heartbeats and votes use the connection of the log entries.
     HeartbeatBehindEntries,
 }
 
 impl Defect {
     /// All defects.
-    pub const ALL: [Defect; 35] = [
+    pub const ALL: [Defect; 41] = [
         Defect::AckBeforeSync,
         Defect::ApplyTwice,
         Defect::IgnoreTerm,
@@ -114,6 +126,12 @@ impl Defect {
         Defect::SkipDamagedRows,
         Defect::IgnoreFailedSync,
         Defect::IgnoreFullDisk,
+        Defect::KeepSegmentTails,
+        Defect::KeepUnknownSegments,
+        Defect::TrustShortSegment,
+        Defect::UnlimitedBuffer,
+        Defect::UnlimitedOpenFiles,
+        Defect::CheckpointInWrite,
         Defect::HeartbeatBehindEntries,
     ];
 }

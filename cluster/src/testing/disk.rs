@@ -40,6 +40,10 @@ struct Directory {
     failing_writes: u64,
     /// Error code of the failing writes.
     write_error: i32,
+    failing_opens: u64,
+    /// Each open file has a clone.
+    open_files: Arc<()>,
+    open_files_max: usize,
 }
 
 #[derive(Default)]
@@ -64,6 +68,9 @@ impl SimDisk {
             failing_syncs: 0,
             failing_writes: 0,
             write_error: libc::EIO,
+            failing_opens: 0,
+            open_files: Arc::default(),
+            open_files_max: 0,
         })))
     }
 
@@ -134,6 +141,16 @@ impl SimDisk {
         directory.write_error = libc::ENOSPC;
     }
 
+    /// Lets the next `count` attempts to open or create a file fail with `EMFILE`.
+    pub fn fail_opens(&self, count: u64) {
+        self.0.lock().failing_opens = count;
+    }
+
+    /// The most files that were open at the same time.
+    pub fn open_files_max(&self) -> usize {
+        self.0.lock().open_files_max
+    }
+
     /// A file as a reader sees it now.
     pub fn contents(&self, name: &str) -> Option<Vec<u8>> {
         self.0.lock().files.get(name).map(|content| content.lock().live.clone())
@@ -157,8 +174,11 @@ impl SimDisk {
         copy
     }
 
-    fn handle(&self, generation: u64, content: Arc<Mutex<Content>>) -> Arc<dyn DiskFile> {
-        Arc::new(SimFile { disk: self.clone(), generation, content })
+    fn handle(&self, directory: &mut Directory, content: Arc<Mutex<Content>>) -> Arc<dyn DiskFile> {
+        let Directory { generation, open_files, open_files_max, .. } = directory;
+        *open_files_max = Arc::strong_count(open_files).max(*open_files_max);
+        let _open = Arc::clone(open_files);
+        Arc::new(SimFile { disk: self.clone(), generation: *generation, content, _open })
     }
 }
 
@@ -170,6 +190,14 @@ impl Directory {
     fn check_room(&self, more: u64) -> io::Result<()> {
         if self.used().saturating_add(more) > self.capacity {
             return Err(io::Error::from_raw_os_error(libc::ENOSPC));
+        }
+        Ok(())
+    }
+
+    fn open(&mut self) -> io::Result<()> {
+        if self.failing_opens > 0 {
+            self.failing_opens -= 1;
+            return Err(io::Error::from_raw_os_error(libc::EMFILE));
         }
         Ok(())
     }
@@ -248,6 +276,7 @@ impl Content {
 impl Disk for SimDisk {
     fn create(&self, name: &str, bytes: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut directory = self.0.lock();
+        directory.open()?;
         if directory.files.contains_key(name) {
             return Err(io::Error::from_raw_os_error(libc::EEXIST));
         }
@@ -256,14 +285,15 @@ impl Disk for SimDisk {
         directory.files.insert(name.to_owned(), content.clone());
         directory.check_room(bytes)?;
         content.lock().live.resize(bytes as usize, 0);
-        Ok(self.handle(directory.generation, content))
+        Ok(self.handle(&mut directory, content))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let directory = self.0.lock();
+        let mut directory = self.0.lock();
+        directory.open()?;
         let content = directory.files.get(name).cloned();
         let content = content.ok_or_else(|| io::Error::from_raw_os_error(libc::ENOENT))?;
-        Ok(self.handle(directory.generation, content))
+        Ok(self.handle(&mut directory, content))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -292,6 +322,7 @@ struct SimFile {
     disk: SimDisk,
     generation: u64,
     content: Arc<Mutex<Content>>,
+    _open: Arc<()>,
 }
 
 impl SimFile {

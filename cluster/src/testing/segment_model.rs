@@ -89,7 +89,11 @@ impl Model {
     fn write(&mut self) -> Result<(), String> {
         let mut batch = random_batch(&mut self.rng);
         batch.push(Change::Put(Area::Records, COUNT.into(), self.count(1)));
+        let used = self.disk.used();
         self.store.write(&batch).map_err(|error| format!("a write fails: {error}"))?;
+        if self.disk.used() != used {
+            return Err("a write waits for the disk".into());
+        }
         self.expected.write(&batch).map_err(|error| error.to_string())?;
         self.batches.push(batch);
         Ok(())
@@ -127,9 +131,13 @@ impl Model {
         if is_whole { Ok(()) } else { Err("a crash has damaged the events".into()) }
     }
 
-    /// A full disk loses nothing, and refuses writes when the buffer is full.
+    /// A full disk or too many open files lose nothing. Writes are refused when the buffer is full.
     fn fill_disk(&mut self) -> Result<(), String> {
-        self.disk.fill_writes(1);
+        if self.rng.random() {
+            self.disk.fill_writes(1)
+        } else {
+            self.disk.fail_opens(1)
+        }
         if let Err(error) = self.store.checkpoint() {
             let is_refused = (0..1_000).any(|_| self.write().is_err())
                 && self.store.write(&[]).is_err_and(|error| error.is_full());
@@ -138,6 +146,7 @@ impl Model {
             }
         }
         self.disk.fill_writes(0);
+        self.disk.fail_opens(0);
         self.store.maintain();
         match hash(&self.store) {
             Ok(found) if found == hash(&self.expected)? => Ok(()),

@@ -268,6 +268,19 @@ fn full_disk_refuses_the_write_and_accepts_it_later() {
 }
 
 #[test]
+fn too_many_open_files_refuse_the_write_like_a_full_disk() {
+    let disk = SimDisk::new(1);
+    let log = open(&disk).unwrap();
+    let write_big = |index| write_group(&log, entry(index, vec![1; 3000]));
+    write_big(1).unwrap();
+    disk.fail_opens(1);
+    assert!(matches!(write_big(2), Err(LogError::Full { .. })));
+    write_big(2).unwrap();
+    disk.crash(3);
+    assert_eq!(last_index(&open(&disk).unwrap()), 2);
+}
+
+#[test]
 fn compaction_frees_a_disk_that_is_full_to_the_last_byte() {
     let disk = SimDisk::new(1);
     let log = open(&disk).unwrap();

@@ -1,5 +1,6 @@
 //! Events in segment files.
 
+use std::fmt::Debug;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,6 +35,7 @@ fn each_seeded_defect_is_noticed() {
         (Defect::SkipDamagedRows, "damage is not noticed"),
         (Defect::IgnoreFailedSync, "continues after a failed sync"),
         (Defect::IgnoreFullDisk, "a full disk has damaged the events"),
+        (Defect::CheckpointInWrite, "a write waits for the disk"),
     ] {
         let mut errors =
             (0..60).filter_map(|seed| run(seed, STEPS, Defects::new(Some(defect))).err());
@@ -44,17 +46,30 @@ fn each_seeded_defect_is_noticed() {
 struct Disks {
     records: MemoryStore,
     files: SimDisk,
+    defects: Defects,
 }
 
 impl Disks {
     fn new() -> Self {
-        Self { records: MemoryStore::new(), files: SimDisk::new(1) }
+        Self::with_defect(None)
+    }
+
+    fn with_defect(defect: Option<Defect>) -> Self {
+        Self { records: MemoryStore::new(), files: SimDisk::new(1), defects: Defects::new(defect) }
     }
 
     fn open(&self) -> SegmentStore {
-        let options = small_options(Defects::default());
+        let options = small_options(self.defects);
         let records = Arc::new(self.records.clone());
         SegmentStore::open(records, Arc::new(self.files.clone()), options).unwrap()
+    }
+}
+
+/// Checks that `observe` returns `expected`, and that each of the defects changes this.
+fn check<T: Debug + PartialEq>(expected: T, defects: &[Defect], observe: impl Fn(Disks) -> T) {
+    assert_eq!(observe(Disks::new()), expected);
+    for defect in defects {
+        assert_ne!(observe(Disks::with_defect(Some(*defect))), expected, "{defect:?}");
     }
 }
 
@@ -116,16 +131,43 @@ fn a_view_of_one_group_keeps_only_the_files_of_this_group() {
 
 #[test]
 fn a_missing_or_short_file_is_reported_at_the_start() {
-    let disks = Disks::new();
-    let store = disks.open();
-    (1..=3).for_each(|group| append(&store, group, 0..5));
-    store.flush().unwrap();
-    let names = disks.files.list().unwrap();
-    disks.files.delete(&names[0]).unwrap();
-    disks.files.open(&names[2]).unwrap().truncate(5 * ROW_BYTES - 1).unwrap();
-    let store = disks.open();
-    assert_eq!(store.damaged_groups().take(), [GroupId(1), GroupId(3)].into());
-    assert_eq!(count(&store, 2), 5);
+    check(([GroupId(1), GroupId(3)].into(), 5), &[Defect::TrustShortSegment], |disks| {
+        let store = disks.open();
+        (1..=3).for_each(|group| append(&store, group, 0..5));
+        store.flush().unwrap();
+        let names = disks.files.list().unwrap();
+        disks.files.delete(&names[0]).unwrap();
+        disks.files.open(&names[2]).unwrap().truncate(5 * ROW_BYTES - 1).unwrap();
+        let store = disks.open();
+        (store.damaged_groups().take(), count(&store, 2))
+    });
+}
+
+#[test]
+fn a_start_removes_the_rows_of_a_checkpoint_whose_records_are_lost() {
+    let defects = [Defect::KeepSegmentTails, Defect::KeepUnknownSegments];
+    check((5, 5 * ROW_BYTES, 1), &defects, |mut disks| {
+        let store = disks.open();
+        append(&store, 1, 0..5);
+        store.flush().unwrap();
+        let flushed = disks.records.fork();
+        append(&store, 1, 5..50);
+        store.checkpoint().unwrap();
+        disks.records = flushed;
+        let store = disks.open();
+        store.flush().unwrap();
+        (count(&store, 1), disks.files.used(), disks.files.list().unwrap().len())
+    });
+}
+
+#[test]
+fn a_checkpoint_of_many_streams_has_few_files_open() {
+    check(64, &[Defect::UnlimitedOpenFiles], |disks| {
+        let store = disks.open();
+        (1..=200).for_each(|group| append(&store, group, 0..1));
+        store.flush().unwrap();
+        disks.files.open_files_max()
+    });
 }
 
 #[test]
@@ -146,16 +188,17 @@ fn the_files_of_a_group_that_has_lost_its_records_stay_until_it_is_replaced() {
 
 #[test]
 fn writers_are_asked_to_wait_until_a_checkpoint_has_made_room() {
-    let store = Disks::new().open();
-    let states: Vec<_> = (0..4)
-        .map(|round| {
+    let expected = [(false, true), (false, true), (true, true), (true, false)];
+    check(expected, &[Defect::UnlimitedBuffer], |disks| {
+        let store = disks.open();
+        let states = [0, 1, 2, 3].map(|round| {
             append(&store, 1, 40 * round..40 * (round + 1));
             (store.is_behind(), store.has_room())
-        })
-        .collect();
-    assert_eq!(states, [(false, true), (false, true), (true, true), (true, false)]);
-    store.maintain();
-    assert!(store.has_room() && !store.is_behind());
+        });
+        store.maintain();
+        assert!(store.has_room() && !store.is_behind());
+        states
+    });
 }
 
 /// Each batch gives two of ten records the same new value, so some value always occurs twice.

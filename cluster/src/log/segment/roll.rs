@@ -10,7 +10,7 @@ use super::recovery::fatal;
 use super::writer::Writer;
 use super::{FOOTER, LogOptions, SegmentLog, segment_name};
 use crate::log::LogError;
-use crate::log::disk::{Disk, DiskFile, is_full};
+use crate::log::disk::{Disk, DiskFile, is_full, is_out_of_files};
 use crate::machine::GroupId;
 
 /// Bytes of copied entries in one frame.
@@ -180,6 +180,10 @@ pub(super) fn create_segment(
         Err((_, error)) if is_full(&error) => {
             // Free the part that was allocated; the next attempt uses the name again.
             disk.delete(&name).or_else(ignore_missing).map_err(fatal("delete"))?;
+            return Err(LogError::Full { needed: length });
+        }
+        Err((_, error)) if is_out_of_files(&error) => {
+            tracing::error!(%error, "cannot create a log file; raise the open-file limit");
             return Err(LogError::Full { needed: length });
         }
         Err((operation, error)) => return Err(fatal(operation)(error)),

@@ -1,7 +1,7 @@
 //! Moves rows from memory to the disk, and deletes the files that nothing refers to.
 //!
-//! A checkpoint changes nothing in memory until it is complete. After a full disk, the next one writes the same bytes to
-//! the same places. Any other error is permanent, because the content of a file is unknown after a failed sync.
+//! A checkpoint changes nothing in memory until it is complete. After a full disk or too many open files, the next one writes
+//! the same bytes to the same places. Any other error is permanent, because the content of a file is unknown after a failed sync.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use super::keys::{SegmentId, StoredExtent, stream_key};
 use super::overlay::Overlay;
 use super::segment::{Row, Segment, Storage, file_error};
 use super::streams::Extents;
-use crate::log::disk::{DiskFile, is_full};
+use crate::log::disk::{DiskFile, is_full, is_out_of_files};
 use crate::partition::Defect;
 use crate::storage::{Area, Change, StorageError};
 
@@ -92,6 +92,14 @@ fn to_row(prefix: &[u8], extents: &Extents, lengths: &BTreeMap<SegmentId, u64>) 
     Change::Put(Area::Events, stream_key(prefix), value)
 }
 
+fn open_error(id: SegmentId, error: io::Error) -> StorageError {
+    if !is_out_of_files(&error) {
+        return file_error(id, error);
+    }
+    let message = format!("segment file {}: {error}; raise the open-file limit", id.file_name());
+    StorageError::Engine { message, full: true }
+}
+
 /// Appends rows to files, and collects their index.
 struct Writer<'a> {
     storage: &'a Storage,
@@ -109,7 +117,7 @@ impl<'a> Writer<'a> {
     }
 
     fn append(&mut self, id: SegmentId, rows: &[Row]) -> Result<(), StorageError> {
-        let file = self.open(id).map_err(|error| file_error(id, error))?;
+        let file = self.open(id).map_err(|error| open_error(id, error))?;
         let mut block_end = 0;
         for (place, row) in rows.iter().enumerate() {
             // A failed checkpoint may have created the file.
@@ -152,7 +160,9 @@ impl<'a> Writer<'a> {
         self.unsynced.push((id, Arc::clone(file)));
         self.unsynced_bytes += self.buffer.len();
         self.buffer.clear();
-        if self.unsynced_bytes >= SYNC_BYTES || self.unsynced.len() >= OPEN_FILES_MAX {
+        let has_many = self.unsynced.len() >= OPEN_FILES_MAX
+            && !self.storage.has_defect(Defect::UnlimitedOpenFiles);
+        if self.unsynced_bytes >= SYNC_BYTES || has_many {
             self.sync()?;
         }
         Ok(())
@@ -258,8 +268,13 @@ impl Shared {
 
     /// Returns `false` if a checkpoint has failed. Writers get its error.
     pub(super) fn maintain(&self) -> bool {
+        let before = self.file_bytes.load(Ordering::Relaxed);
         let is_due = self.is_checkpoint_due(&self.state.read());
-        !is_due || self.checkpoint(&mut self.checkpoints.lock(), Vec::new()).is_ok()
+        let is_working =
+            !is_due || self.checkpoint(&mut self.checkpoints.lock(), Vec::new()).is_ok();
+        // On a slow disk, one checkpoint follows the other. Deletions must keep up with them.
+        while self.file_bytes.load(Ordering::Relaxed) > before && self.delete_next() {}
+        is_working
     }
 
     /// The thread of the store. A write wakes it if a checkpoint is due, and so does each flush.
@@ -284,5 +299,35 @@ impl Shared {
             };
             std::thread::park_timeout(pause);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::SegmentStore;
+    use super::*;
+    use crate::partition::Defects;
+    use crate::storage::StateStore;
+    use crate::testing::contract::event_key;
+    use crate::testing::segment_model::small_options;
+    use crate::testing::{MemoryStore, SimDisk};
+
+    #[test]
+    fn a_checkpoint_frees_as_much_obsolete_space_as_it_uses() {
+        let disk = SimDisk::new(1);
+        let options = small_options(Defects::default());
+        let store =
+            SegmentStore::open(Arc::new(MemoryStore::new()), Arc::new(disk.clone()), options)
+                .unwrap();
+        let put = |number| Change::Put(Area::Events, event_key(1, number), vec![7; 100]);
+        store.write(&Vec::from_iter((0..500).map(put))).unwrap();
+        store.flush().unwrap();
+        let trim = Change::DeleteRange(Area::Events, event_key(1, 0), event_key(1, 500));
+        store.write(&[trim]).unwrap();
+        store.shared.flush().unwrap();
+        let before = disk.used();
+        store.write(&Vec::from_iter((500..600).map(put))).unwrap();
+        store.maintain();
+        assert!((before * 3 / 4..=before).contains(&disk.used()), "{} of {before}", disk.used());
     }
 }

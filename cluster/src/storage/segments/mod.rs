@@ -34,7 +34,7 @@ use self::streams::Streams;
 use super::{Area, Change, DamagedGroups, StateStore, StateView, StorageError, key_range};
 use crate::log::Disk;
 use crate::machine::GroupId;
-use crate::partition::Defects;
+use crate::partition::{Defect, Defects};
 
 /// Records count this many times towards [`SegmentOptions::buffer_bytes`], because a large overlay is slow to search.
 const RECORD_WEIGHT: usize = 4;
@@ -239,6 +239,9 @@ impl StateStore for SegmentStore {
         // After an error, the thread retries at its own pace.
         let is_due = state.failure.is_none() && self.shared.is_checkpoint_due(&state);
         drop(state);
+        if self.shared.storage.has_defect(Defect::CheckpointInWrite) {
+            self.maintain();
+        }
         if is_due && let Some(thread) = &self.thread {
             thread.thread().unpark();
         }
@@ -265,7 +268,9 @@ impl StateStore for SegmentStore {
     }
 
     fn has_room(&self) -> bool {
-        !self.shared.has_buffered(BUFFERS_MAX) && self.shared.storage.records.has_room()
+        let storage = &self.shared.storage;
+        (!self.shared.has_buffered(BUFFERS_MAX) || storage.has_defect(Defect::UnlimitedBuffer))
+            && storage.records.has_room()
     }
 
     fn is_behind(&self) -> bool {

@@ -14,6 +14,7 @@ use super::keys::{SegmentId, StoredExtent, group_of, stream_prefix};
 use super::segment::{Segment, Storage};
 use super::streams::{Extent, Streams};
 use crate::machine::GroupId;
+use crate::partition::Defect;
 use crate::storage::{Area, StorageError, key_range, prefix_end};
 
 pub(super) struct Recovered {
@@ -43,7 +44,7 @@ pub(super) fn recover(storage: &Storage) -> Result<Recovered, StorageError> {
     })?;
     let mut strays = BTreeMap::new();
     for id in names.iter().filter_map(|name| SegmentId::from_file_name(name)) {
-        if !files.contains_key(&id) {
+        if !files.contains_key(&id) && !storage.has_defect(Defect::KeepUnknownSegments) {
             // The empty file keeps its number in use until a flush has deleted its index.
             let unknown = if has_records(storage, id.group) { &mut files } else { &mut strays };
             unknown.insert(id, Segment::new(id, 0));
@@ -92,13 +93,14 @@ fn cut(storage: &Storage, segment: &Segment) -> Result<(), StorageError> {
     let stored = segment.file_bytes();
     let length = storage.disk.open(&id.file_name()).and_then(|file| {
         let length = file.len()?;
-        if length > stored {
+        if length > stored && !storage.has_defect(Defect::KeepSegmentTails) {
             file.truncate(stored)?;
         }
         Ok(length)
     });
     let error = match length {
         Ok(length) if length >= stored => return Ok(()),
+        Ok(_) if storage.has_defect(Defect::TrustShortSegment) => return Ok(()),
         Ok(length) => storage.report_damage(id, &format!("has {length} bytes instead of {stored}")),
         Err(error) => storage.read_error(id, error),
     };
