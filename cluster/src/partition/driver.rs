@@ -7,7 +7,6 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use crossbeam_channel::Sender;
 use tokio::sync::oneshot;
 
 use super::engine::Engine;
@@ -18,7 +17,7 @@ use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
 use super::pacing::Pacing;
 use super::snapshot::SnapshotOutput;
-use super::transport::{Envelope, PeerMessage, Transport};
+use super::transport::{Envelope, MessageKind, PeerMessage, Sender, Transport};
 use super::views::ViewReply;
 use super::workers::{FlushJob, SnapshotCommand};
 use crate::log::LogError;
@@ -91,8 +90,8 @@ pub(super) struct Driver<M: StateMachine, T> {
     pub(super) pacing: Pacing,
     /// Ticks since the node was told to stop.
     pub(super) stopping: Option<u32>,
-    pub(super) flush_jobs: Sender<FlushJob>,
-    pub(super) snapshots: Sender<SnapshotCommand>,
+    pub(super) flush_jobs: crossbeam_channel::Sender<FlushJob>,
+    pub(super) snapshots: crossbeam_channel::Sender<SnapshotCommand>,
     pub(super) transport: T,
     pub(super) views: Arc<Views>,
     pub(super) state: Arc<dyn StateStore>,
@@ -105,7 +104,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         let mut ticked_at = uptime();
         let mut more = true;
         loop {
-            self.wait(Some(next_tick).filter(|_| !more));
+            let joins = self.wait(Some(next_tick).filter(|_| !more));
             let has_more_events = self.take_events()?;
             let now = Instant::now();
             if self.pacing.take_release(now) {
@@ -114,7 +113,8 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             if self.pacing.take_announcement(now) {
                 self.engine.announce_commits();
             }
-            self.take_proposals(now);
+            self.take_proposals(now, joins);
+            self.engine.set_gathering(self.pacing.keep_gathering(now));
             if now >= next_tick {
                 self.tick(&mut ticked_at);
                 // After a delay, the thread does not repeat the missed ticks, because they would cause several
@@ -159,11 +159,20 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
     }
 
     /// Receives the messages of other nodes. With a `limit`, sleeps before that until the next input or deadline.
-    fn wait(&mut self, limit: Option<Instant>) {
+    /// Returns whether this node joins the batch of another one.
+    fn wait(&mut self, limit: Option<Instant>) -> bool {
         let timeout = limit.map_or(Duration::ZERO, |limit| self.prepare_sleep(limit));
-        let Self { transport, engine, inbox, .. } = self;
-        transport.wait(&inbox.events.wakeup, timeout, &mut |envelope| engine.receive(envelope));
+        let Self { transport, engine, inbox, pacing, proposals, .. } = self;
+        let mut joins = false;
+        transport.wait(&inbox.events.wakeup, timeout, &mut |envelope| {
+            if envelope.messages.iter().any(|message| message.kind == MessageKind::Append) {
+                let Sender { node, may_wait, .. } = envelope.sender;
+                joins |= pacing.on_entries(Instant::now(), node, may_wait, !proposals.is_empty());
+            }
+            engine.receive(envelope);
+        });
         inbox.wakes_from.store(WAKES_NEVER, Ordering::Relaxed);
+        joins
     }
 
     /// Returns the time until the next deadline. Proposals wake this thread only if they can start a batch: a wakeup for each
@@ -185,6 +194,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         }
         let deadlines = [
             self.pacing.next_announcement(),
+            self.pacing.gathers_until(),
             self.pacing.next_release().filter(|_| may_batch || self.engine.has_queued_changes()),
             (!may_batch && !self.engine.is_writing()).then(|| self.pacing.next_batch()),
             self.engine.waits_for_storage().then(|| now + BACKPRESSURE_PAUSE),
@@ -211,8 +221,8 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         Ok(true)
     }
 
-    fn take_proposals(&mut self, now: Instant) {
-        if !self.takes_proposals() || !self.may_batch(now) {
+    fn take_proposals(&mut self, now: Instant, joins: bool) {
+        if !self.takes_proposals() || !(joins || self.may_batch(now)) {
             return;
         }
         let is_urgent = self.inbox.is_urgent.swap(false, Ordering::SeqCst);
@@ -226,7 +236,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
                 break;
             }
         }
-        if count > 0 {
+        if count > 0 || joins {
             self.pacing.on_batch(now, count, is_urgent);
         }
         self.inbox.is_batching.store(self.pacing.is_batching(now), Ordering::Relaxed);
@@ -302,7 +312,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         if messages.is_empty() {
             return;
         }
-        let sender = self.engine.sender();
+        let sender = Sender { may_wait: self.pacing.may_wait(), ..self.engine.sender() };
         let mut by_node: BTreeMap<NodeId, Vec<PeerMessage>> = BTreeMap::new();
         for (to, message) in messages {
             by_node.entry(to).or_default().push(message);
@@ -359,9 +369,10 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         Ok(out.more)
     }
 
-    pub(super) fn publish_statuses(&self) {
+    pub(super) fn publish_statuses(&mut self) {
+        let is_complete = self.engine.has_sent_heartbeats();
         let mut lag = 0;
-        for (group, status) in self.engine.statuses() {
+        for (group, status) in self.engine.take_statuses() {
             lag = status.lag.iter().filter_map(|(_, lag)| *lag).fold(lag, u64::max);
             let view = self.views.of(group);
             // It also changes without an entry: at the start, and when the replica is replaced.
@@ -370,7 +381,9 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             });
             *view.status.lock() = status;
         }
-        crate::metrics::set_lag(lag);
+        if is_complete {
+            crate::metrics::set_lag(lag);
+        }
     }
 }
 

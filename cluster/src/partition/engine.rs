@@ -61,6 +61,8 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) in_flight: Option<InFlight>,
     /// See [`Engine::hold_writes`].
     pub(super) holds_writes: bool,
+    /// See [`Engine::set_gathering`].
+    pub(super) is_gathering: bool,
     /// The slot at which the last log write was full.
     pub(super) first_unwritten: Option<usize>,
     pub(super) next_token: u64,
@@ -91,7 +93,7 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) rolled_back_replicas: HashMap<GroupId, ReplicaId>,
     pub(super) position_message_ticks: u32,
     /// Ticks since the leaders on this node have sent their heartbeats.
-    heartbeat_ticks: usize,
+    pub(super) heartbeat_ticks: usize,
 }
 
 impl<M: StateMachine, P, D> Engine<M, P, D> {
@@ -110,6 +112,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             out: Output::default(),
             in_flight: None,
             holds_writes: false,
+            is_gathering: false,
             first_unwritten: None,
             next_token: 1,
             removals: Vec::new(),

@@ -65,7 +65,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         let hub = config.hub;
         let node = config.node;
         let incarnation = config.incarnation;
-        Sender { hub, node, incarnation, report: self.report, log: self.log }
+        Sender { hub, node, incarnation, report: self.report, log: self.log, may_wait: false }
     }
 }
 

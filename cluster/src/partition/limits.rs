@@ -12,13 +12,19 @@ pub const SYNC_INTERVAL: Duration = Duration::from_millis(1);
 pub const BATCH_INTERVAL: Duration = Duration::from_millis(4);
 /// Batches that a quiet node may propose without a pause.
 pub const BATCH_BURST: u32 = 10;
+/// A node starts its batch this much too early if the entries of another node arrive. The batches of two nodes are at most
+/// half an interval apart.
+pub const JOIN_TIME: Duration = Duration::from_micros(1_900);
+/// Longest time for which a busy node then waits for the entries of further nodes. Without this, they would wait as long for
+/// the next write.
+pub const GATHER_TIME: Duration = SYNC_INTERVAL;
 /// Bytes of waiting commands that start a batch at once. Otherwise the window of a client would limit its rate.
 pub const BATCH_BYTES_FULL: usize = 64 << 10;
 /// Longest time until a leader tells its followers of a commit, unless an append does. Only consumers on other nodes wait for it.
 pub const COMMIT_DELAY: Duration = Duration::from_millis(10);
 /// Ticks between two heartbeats of a leader.
-pub const HEARTBEAT_TICKS: usize = 3;
-/// Ticks without contact after which a leader steps down and followers may vote for another one. Five heartbeats, so
+pub const HEARTBEAT_TICKS: usize = 4;
+/// Ticks without contact after which a leader steps down and followers may vote for another one. Four heartbeats, so
 /// that a busy machine does not lose its leaderships.
 pub const LEASE_TICKS: usize = 16;
 /// Ticks without contact after which the first follower campaigns. Two more than [`LEASE_TICKS`], because the leases of

@@ -108,7 +108,7 @@ impl<M: StateMachine> Node<M> {
             bytes: AtomicUsize::new(0),
             ticked_at: AtomicU64::new(uptime().as_millis() as u64),
         });
-        let driver = Driver {
+        let mut driver = Driver {
             engine,
             proposals,
             events,

@@ -1,11 +1,16 @@
 //! Delays batches, log writes and commit messages a little, so that more commands share each of them.
 //!
-//! The *budget of batches* is a token bucket. It applies where a node takes new commands, and not to the writes of
-//! followers: if each step waited, the delays would add up.
+//! The *budget of batches* is a token bucket. It delays only new commands, and not the writes of followers: if each step
+//! waited, the delays would add up. But those writes use it up, too.
+//!
+//! Busy nodes start their batches together, so that each needs one sync for its own entries and those of the others. A node
+//! *joins* the batch of another one if its own is nearly due, and then *gathers* entries for a moment before it writes.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::limits::{BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY};
+use super::limits::{BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY, GATHER_TIME, JOIN_TIME};
+use crate::machine::NodeId;
 
 /// After this many batches in a row for which a single command has waited, the only client waits for each reply. The budget
 /// would then limit its rate, and save nothing.
@@ -16,6 +21,8 @@ const SUSPENSION: Duration = Duration::from_secs(5);
 const LARGE_BATCH_COMMANDS: usize = 4;
 /// A batch that starts within this time after the budget permits it has waited for the budget.
 const WAKEUP_TIME: Duration = Duration::from_micros(500);
+/// The entries of a node are expected in each batch for this time after its last ones.
+const EXPECTED_TIME: Duration = Duration::from_millis(100);
 
 /// The deadlines of the engine thread, apart from its ticks.
 #[derive(Debug)]
@@ -31,8 +38,15 @@ pub(super) struct Pacing {
     next_batch: Instant,
     single_batches: u32,
     suspended_until: Instant,
-    /// The last batch had many commands, and none was urgent.
-    was_large: bool,
+    /// The number of commands in the last batch, or 0 if one was urgent.
+    waiting_commands: usize,
+    /// See [`Pacing::may_wait`].
+    may_wait: bool,
+    /// The last arrival of entries that may wait, for each node that has sent some recently.
+    arrivals: BTreeMap<NodeId, Instant>,
+    /// The commands of the last batch are not on disk yet.
+    is_unwritten: bool,
+    gathers_until: Option<Instant>,
 }
 
 impl Pacing {
@@ -47,7 +61,11 @@ impl Pacing {
             next_batch: now,
             single_batches: 0,
             suspended_until: now,
-            was_large: false,
+            waiting_commands: 0,
+            may_wait: false,
+            arrivals: BTreeMap::new(),
+            is_unwritten: false,
+            gathers_until: None,
         }
     }
 
@@ -58,16 +76,43 @@ impl Pacing {
 
     /// Whether many commands wait for each batch.
     pub(super) fn is_batching(&self, now: Instant) -> bool {
-        self.was_large && now < self.next_batch
+        self.waiting_commands >= LARGE_BATCH_COMMANDS && now < self.next_batch
+    }
+
+    /// Whether other nodes may delay the entries of the last batch.
+    pub(super) fn may_wait(&self) -> bool {
+        self.may_wait
+    }
+
+    /// Notes that entries of another node have arrived. Returns whether they start a batch. `has_commands` tells whether
+    /// commands wait for one here.
+    pub(super) fn on_entries(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        may_wait: bool,
+        has_commands: bool,
+    ) -> bool {
+        // A single client that waits for each reply cannot have commands on two nodes.
+        if has_commands || self.is_unwritten {
+            (self.single_batches, self.suspended_until) = (0, now);
+        }
+        if !may_wait {
+            self.arrivals.clear();
+            return false;
+        }
+        self.arrivals.insert(node, now);
+        self.next_batch <= now + JOIN_TIME
     }
 
     /// Charges a batch of `commands` to the budget. An urgent one leaves no debt, so no command waits longer than one interval.
     pub(super) fn on_batch(&mut self, now: Instant, commands: usize, is_urgent: bool) {
+        self.is_unwritten |= commands > 0;
         let has_waited = now < self.next_batch + WAKEUP_TIME;
-        self.was_large = commands >= LARGE_BATCH_COMMANDS && !is_urgent;
+        self.waiting_commands = if is_urgent { 0 } else { commands };
         if commands > 1 {
             (self.single_batches, self.suspended_until) = (0, now);
-        } else if has_waited && !is_urgent {
+        } else if commands == 1 && has_waited && !is_urgent {
             self.single_batches += 1;
         }
         if self.single_batches >= SINGLE_BATCHES_MAX {
@@ -79,6 +124,26 @@ impl Pacing {
         } else {
             self.next_batch.clamp(full, now) + BATCH_INTERVAL
         };
+        if commands > 0 {
+            self.may_wait = !is_urgent && now >= self.suspended_until;
+        }
+        self.arrivals.retain(|_, at| now < *at + EXPECTED_TIME);
+        self.gathers_until = (!is_urgent && now < self.next_batch).then(|| now + GATHER_TIME);
+    }
+
+    /// The time until which the write of a batch waits for the entries of other nodes.
+    pub(super) fn gathers_until(&self) -> Option<Instant> {
+        self.gathers_until
+    }
+
+    /// Returns whether the write of a batch must still wait.
+    pub(super) fn keep_gathering(&mut self, now: Instant) -> bool {
+        // Entries from shortly before the start of the batch belong to it.
+        let is_complete =
+            |until| self.arrivals.values().all(|at| *at + JOIN_TIME + GATHER_TIME >= until);
+        self.gathers_until =
+            self.gathers_until.filter(|until| now < *until && !is_complete(*until));
+        self.gathers_until.is_some()
     }
 
     pub(super) fn on_write_started(&mut self, now: Instant, groups: usize) {
@@ -89,6 +154,12 @@ impl Pacing {
     /// Returns whether the next write must wait. It does if changes have arrived during this one (`is_busy`), or if several
     /// groups have shared it. A client that waits for each reply is therefore never delayed by its own writes.
     pub(super) fn on_write_finished(&mut self, now: Instant, is_busy: bool) -> bool {
+        let was_small = (2..LARGE_BATCH_COMMANDS).contains(&self.waiting_commands);
+        if std::mem::take(&mut self.is_unwritten) && was_small && !is_busy && now < self.next_batch
+        {
+            // No command waits yet, so the next batch can start later and still keep the limit of the delay.
+            self.next_batch = now + BATCH_INTERVAL;
+        }
         self.is_holding = (is_busy || self.was_shared) && self.next_write > Some(now);
         self.is_holding
     }
@@ -160,6 +231,94 @@ mod tests {
             let (batches, longest) = run_at(busy);
             assert!((2_500..=2_515).contains(&batches), "{batches} batches at {busy}");
             assert!(longest <= BATCH_INTERVAL, "{longest:?} at {busy}");
+        }
+    }
+
+    /// Pacing whose last batch has used up the budget, and has had entries of the nodes 2 and 3. Also returns its time.
+    fn busy() -> (Pacing, Instant) {
+        let (mut pacing, now) = idle();
+        for node in [2, 3] {
+            pacing.on_entries(now, NodeId(node), true, false);
+        }
+        (0..BATCH_BURST).for_each(|_| pacing.on_batch(now, 2, false));
+        pacing.on_write_finished(now, false);
+        (pacing, now)
+    }
+
+    #[test]
+    fn the_interval_after_a_small_batch_begins_anew_if_no_command_has_arrived_during_its_write() {
+        let took = BATCH_INTERVAL / 4;
+        for (commands, is_busy, is_later) in [
+            (2, false, true),
+            (2, true, false),
+            (1, false, false),
+            (LARGE_BATCH_COMMANDS, false, false),
+        ] {
+            let (mut pacing, _) = busy();
+            let start = pacing.next_batch();
+            pacing.on_batch(start, commands, false);
+            pacing.on_write_finished(start + took, is_busy);
+            let begin = if is_later { start + took } else { start };
+            assert_eq!(pacing.next_batch(), begin + BATCH_INTERVAL, "{commands}, {is_busy}");
+        }
+    }
+
+    #[test]
+    fn a_busy_node_joins_a_batch_only_if_its_own_is_nearly_due() {
+        let (mut pacing, start) = busy();
+        let due = start + BATCH_INTERVAL - JOIN_TIME;
+        assert!(!pacing.on_entries(due - MICROSECOND, NodeId(2), true, true));
+        assert!(pacing.on_entries(due, NodeId(2), true, true));
+        assert!(!pacing.on_entries(due, NodeId(2), false, true));
+    }
+
+    #[test]
+    fn a_write_waits_until_the_entries_of_all_busy_nodes_have_arrived() {
+        let (mut pacing, start) = busy();
+        let now = start + BATCH_INTERVAL;
+        pacing.on_entries(now, NodeId(2), true, false);
+        pacing.on_batch(now, 0, false);
+        assert!(pacing.keep_gathering(now));
+        pacing.on_entries(now + MICROSECOND, NodeId(3), true, false);
+        assert!(!pacing.keep_gathering(now + MICROSECOND));
+
+        let now = now + BATCH_INTERVAL;
+        pacing.on_batch(now, 2, false);
+        assert!(pacing.keep_gathering(now + GATHER_TIME - MICROSECOND));
+        assert!(!pacing.keep_gathering(now + GATHER_TIME));
+    }
+
+    #[test]
+    fn nothing_is_gathered_for_a_client_that_waits_or_on_a_quiet_node() {
+        let (mut pacing, start) = busy();
+        let now = start + BATCH_INTERVAL;
+        pacing.on_batch(now, 2, true);
+        assert!(!pacing.keep_gathering(now) && !pacing.may_wait());
+
+        pacing.on_batch(now, 2, false);
+        assert!(pacing.keep_gathering(now) && pacing.may_wait());
+        pacing.on_entries(now, NodeId(2), false, false);
+        assert!(!pacing.keep_gathering(now));
+
+        let (mut pacing, start) = busy();
+        let later = start + 3 * BATCH_INTERVAL;
+        pacing.on_batch(later, 2, false);
+        assert!(!pacing.keep_gathering(later));
+    }
+
+    #[test]
+    fn single_commands_keep_waiting_if_other_nodes_have_commands_at_the_same_time() {
+        for has_others in [false, true] {
+            let (mut pacing, mut now) = busy();
+            for _ in 0..SINGLE_BATCHES_MAX {
+                now = pacing.next_batch();
+                pacing.on_batch(now, 1, false);
+                if has_others {
+                    pacing.on_entries(now, NodeId(2), true, false);
+                }
+                pacing.on_write_finished(now, false);
+            }
+            assert_eq!((pacing.next_batch() > now, pacing.may_wait()), (has_others, has_others));
         }
     }
 

@@ -93,6 +93,7 @@ mod tests {
             incarnation,
             report: NodeReport { leaders, ..NodeReport::default() },
             log: LogPosition::default(),
+            may_wait: false,
         };
         assert!(peers.accept(hub, &sender(hub, 5, 1)));
         assert!(!peers.accept(hub, &sender(HubId([2; 16]), 9, 2)));

@@ -39,9 +39,10 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.shared.read_budget.store(LOG_READ_BYTES_MAX, Ordering::Relaxed);
         for &slot in &dirty {
             self.slots[slot].is_dirty = false;
+            self.slots[slot].has_new_status = true;
             self.with(slot, |group, out| group.process_inputs(context, out));
         }
-        if context.may_write {
+        if context.may_write && !self.is_gathering {
             // Groups take turns. Otherwise the first ones would fill every write of an overloaded node.
             if let Some(first) = self.first_unwritten.take() {
                 dirty.sort_unstable_by_key(|&slot| (slot < first, slot));
@@ -102,6 +103,13 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     pub fn hold_writes(&mut self, holds: bool) {
         self.holds_writes = holds;
         if !holds {
+            self.mark_queued_dirty();
+        }
+    }
+
+    /// Like [`hold_writes`](Self::hold_writes), but leaders still make entries of their commands, and send them.
+    pub fn set_gathering(&mut self, is_gathering: bool) {
+        if std::mem::replace(&mut self.is_gathering, is_gathering) && !is_gathering {
             self.mark_queued_dirty();
         }
     }

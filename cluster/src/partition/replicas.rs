@@ -37,6 +37,8 @@ pub(super) enum Replica<M: StateMachine, P, D> {
 pub(super) struct Slot<M: StateMachine, P, D> {
     pub(super) id: GroupId,
     pub(super) is_dirty: bool,
+    /// It was polled since its status was last taken.
+    pub(super) has_new_status: bool,
     pub(super) replica: Replica<M, P, D>,
 }
 
@@ -264,7 +266,8 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 
     fn slot(&mut self, id: GroupId) -> usize {
         *self.slot_of_group.entry(id).or_insert_with(|| {
-            self.slots.push(Slot { id, is_dirty: false, replica: Replica::Absent });
+            let replica = Replica::Absent;
+            self.slots.push(Slot { id, is_dirty: false, has_new_status: true, replica });
             let share = TAILS_KEPT_BYTES / self.slots.len();
             self.shared.tail_kept_bytes.store(share, Ordering::Relaxed);
             self.slots.len() - 1
@@ -299,9 +302,19 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.slot_of_group.get(&group).and_then(|&slot| self.slots[slot].status())
     }
 
-    /// The status of all groups.
-    pub fn statuses(&self) -> impl Iterator<Item = (GroupId, GroupStatus)> + '_ {
-        self.slots.iter().filter_map(|slot| Some((slot.id, slot.status()?)))
+    /// Whether the last tick was one in which leaders send their heartbeats. Also true before the first tick.
+    pub fn has_sent_heartbeats(&self) -> bool {
+        self.heartbeat_ticks == 0
+    }
+
+    /// The status of the groups that were polled since the last call. After [heartbeats](Self::has_sent_heartbeats) it is
+    /// that of all groups, because a status also changes with time.
+    pub fn take_statuses(&mut self) -> impl Iterator<Item = (GroupId, GroupStatus)> + '_ {
+        let wants_all = self.has_sent_heartbeats();
+        self.slots.iter_mut().filter_map(move |slot| {
+            let is_wanted = std::mem::take(&mut slot.has_new_status) || wants_all;
+            Some((slot.id, is_wanted.then(|| slot.status())??))
+        })
     }
 
     /// Whether this node is Raft's leader of a group, even if it has not applied the entries of earlier terms yet.

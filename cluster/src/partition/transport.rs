@@ -63,6 +63,8 @@ pub struct Sender {
     pub report: NodeReport,
     /// How far the sender has written its log.
     pub log: LogPosition,
+    /// Its last commands [may wait](super::Urgency::MayWait), so the receiver may delay their entries for those of other nodes.
+    pub may_wait: bool,
 }
 
 /// Messages from one node to another.
@@ -121,7 +123,7 @@ impl PeerMessage {
 
 impl From<Envelope> for proto::Envelope {
     fn from(envelope: Envelope) -> Self {
-        let Sender { hub, node, incarnation, report, log } = envelope.sender;
+        let Sender { hub, node, incarnation, report, log, may_wait } = envelope.sender;
         Self {
             hub: Bytes::copy_from_slice(&hub.0),
             node: node.0,
@@ -129,6 +131,7 @@ impl From<Envelope> for proto::Envelope {
             reluctant: report.reluctant,
             leaders: report.leaders,
             log: (log.writes > 0).then(|| log.into()),
+            may_wait,
             messages: envelope.messages.into_iter().map(Into::into).collect(),
         }
     }
@@ -148,6 +151,7 @@ impl TryFrom<proto::Envelope> for Envelope {
                 incarnation: envelope.incarnation,
                 report,
                 log: envelope.log.map(LogPosition::from).unwrap_or_default(),
+                may_wait: envelope.may_wait,
             },
             messages: envelope.messages.into_iter().filter_map(PeerMessage::from_proto).collect(),
         })
@@ -197,6 +201,7 @@ mod tests {
                 incarnation: 9,
                 report: NodeReport { reluctant: true, leaders: 5 },
                 log: LogPosition { run: 4, serial: 3, start: 2, writes: 8 },
+                may_wait: true,
             },
             messages: vec![
                 message(0, MessageKind::Control),

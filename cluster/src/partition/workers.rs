@@ -19,6 +19,8 @@ use crate::storage::StateStore;
 
 /// Time between two attempts to write rows of a snapshot while the state store applies backpressure.
 const BACKPRESSURE_PAUSE: Duration = Duration::from_millis(2);
+/// Ticks that are made up for at once. A thread that only keeps views for other nodes sleeps this long.
+const LATE_TICKS_MAX: u32 = 20;
 /// Longest sleep of an idle thread.
 const IDLE: Duration = Duration::from_secs(60);
 
@@ -103,7 +105,10 @@ pub(super) fn run_snapshots<M: StateMachine>(
     loop {
         let sleep = match (has_backpressure, snapshots.is_idle()) {
             (true, _) => BACKPRESSURE_PAUSE,
-            (false, false) => next_tick.saturating_duration_since(Instant::now()),
+            (false, false) if snapshots.is_fetching() => {
+                next_tick.saturating_duration_since(Instant::now())
+            }
+            (false, false) => TICK * LATE_TICKS_MAX,
             (false, true) => IDLE,
         };
         select! {
@@ -117,8 +122,9 @@ pub(super) fn run_snapshots<M: StateMachine>(
             },
             default(sleep) => {}
         }
-        if Instant::now() >= next_tick {
-            snapshots.tick();
+        if let Some(late) = Instant::now().checked_duration_since(next_tick) {
+            let ticks = (1 + late.div_duration_f32(TICK) as u32).min(LATE_TICKS_MAX);
+            (0..ticks).for_each(|_| snapshots.tick());
             next_tick = Instant::now() + TICK;
         }
         let (out, has_no_room) = snapshots.poll();

@@ -157,6 +157,7 @@ impl<W: Workload> Sim<W> {
                 incarnation: config.incarnation,
                 report: Default::default(),
                 log: Default::default(),
+                may_wait: false,
             },
         }
     }

@@ -112,6 +112,21 @@ fn pause_and_resume(seed: u64, defects: Defects) -> Result<(), String> {
     sim.run_for(5 * SECOND)
 }
 
+/// A former leader with entries of its own hears the new one, which gets no responses and so never replaces these entries.
+fn commits_at_a_deposed_leader(seed: u64, defects: Defects) -> Result<(), String> {
+    let mut sim = cluster(seed, SimOptions { defects, ..SimOptions::default() })?;
+    let old = sim.leader(GROUP).ok_or("no leader")?;
+    sim.isolate(old);
+    sim.propose(old, GROUP);
+    sim.run_until(5 * SECOND, |sim| sim.leader(GROUP).is_some_and(|leader| leader != old))?;
+    let new = sim.leader(GROUP).ok_or("no leader")?;
+    sim.network.heal();
+    sim.network.cut(old, new);
+    sim.run_for(SECOND / 2)?;
+    sim.propose(new, GROUP);
+    sim.run_for(SECOND / 2)
+}
+
 /// A leader serves reads while others have taken over.
 fn read_at_a_deposed_leader(seed: u64, defects: Defects) -> Result<(), String> {
     let mut sim = cluster(seed, SimOptions { defects, ..SimOptions::default() })?;
@@ -322,7 +337,7 @@ fn membership_change_that_is_not_durable_is_noticed() {
 
 #[test]
 fn announced_commit_of_entries_that_differ_is_noticed() {
-    assert_noticed(Defect::AnnounceUnmatched, 40, random_faults, STATES_DIFFER);
+    assert_noticed(Defect::AnnounceUnmatched, 3, commits_at_a_deposed_leader, STATES_DIFFER);
 }
 
 // `tests/storage/segments.rs` has all defects of segment files. These two show that the cluster has the files, too.

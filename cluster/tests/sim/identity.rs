@@ -123,6 +123,9 @@ fn snapshot_that_is_older_than_the_state_is_refused() {
     sim.network.separate(lead, stale);
     acknowledge(&mut sim, 5);
     await_catch_up(&mut sim, &[current]);
+    // After a heartbeat, the replica would fetch from the real leader.
+    sim.network.separate(lead, current);
+    sim.run_for(SECOND / 10).unwrap();
     let before = sim.status(current, GROUP).unwrap();
     let term = before.leadership.term;
     let mut offer =

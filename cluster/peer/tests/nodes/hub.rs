@@ -188,7 +188,7 @@ impl TestNode {
         let message = PeerMessage { group: GroupId(1), kind, payload: payload.into() };
         let report = NodeReport::default();
         let log = Default::default();
-        let sender = Sender { hub, node, incarnation, report, log };
+        let sender = Sender { hub, node, incarnation, report, log, may_wait: false };
         let envelope = Envelope { sender, messages: vec![message] };
         let (reply, result) = mpsc::channel();
         self.outgoing.send((NodeId(to), envelope, reply)).unwrap();

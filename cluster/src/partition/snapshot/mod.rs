@@ -139,6 +139,11 @@ impl Snapshots {
         self.source.is_idle() && self.fetcher.is_idle() && self.deletions.is_empty()
     }
 
+    /// Whether this node waits for a snapshot, and so needs each tick in time.
+    pub fn is_fetching(&self) -> bool {
+        !self.fetcher.is_idle()
+    }
+
     /// Advances time by one [`TICK`](super::limits::TICK).
     pub fn tick(&mut self) {
         self.ticks += 1;
