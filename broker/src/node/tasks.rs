@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_domain::HubError;
 use ironhub_domain::clock_history::ClockHistory;
@@ -28,6 +28,8 @@ use crate::metrics;
 
 /// Interval in which the leader looks after the replicas, and in which the other nodes ask it for the state of the cluster.
 const ROUND: Duration = Duration::from_millis(500);
+/// While no replica needs a change, the other nodes collect reports only this often.
+const SETTLED_REPORTS_EVERY: Duration = Duration::from_secs(2);
 /// Interval between attempts to reach the leader. It delays the readiness of the node.
 const ANNOUNCE_AGAIN: Duration = Duration::from_millis(100);
 /// Failed announcements after which the node becomes ready nevertheless. A leader with a full disk cannot store them.
@@ -154,6 +156,7 @@ pub(super) async fn compare_settings(cluster: Arc<Cluster>, options: HubOptions)
 pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
     let mut balancer = Balancer::default();
     let mut is_bridge = false;
+    let mut next_reports = Instant::now();
     loop {
         is_bridge = update_bridge(&cluster, is_bridge).await;
         let leader = cluster.replicas().leader();
@@ -162,7 +165,7 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
         }
         let current = match leader {
             Some(leader) if leader == cluster.node() => maintain(&cluster, &mut balancer).await,
-            Some(leader) => follow(&cluster, leader).await,
+            Some(leader) => follow(&cluster, leader, &mut next_reports).await,
             None => None,
         };
         let is_waiting = current.is_none() || !cluster.hub().link_entry.is_open();
@@ -251,12 +254,22 @@ async fn reconcile(
 
 /// Returns the state of the cluster as the leader of the system partition knows it, and looks after the partitions that this
 /// node leads.
-async fn follow(cluster: &Cluster, leader: NodeId) -> Option<ClusterStatus> {
+async fn follow(
+    cluster: &Cluster,
+    leader: NodeId,
+    next_reports: &mut Instant,
+) -> Option<ClusterStatus> {
     let current = fetch_status(cluster, leader).await;
     if let Some(current) = &current {
         // At once, because the reports take a second while a node is paused.
         cluster.set_status(current.clone());
     }
+    let now = Instant::now();
+    let is_settled = current.as_ref().is_some_and(is_settled);
+    if is_settled && now < *next_reports {
+        return current;
+    }
+    *next_reports = if is_settled { now + SETTLED_REPORTS_EVERY } else { now };
     let Ok(Some((membership, _))) = cluster.members().load() else { return current };
     let reports = collect_reports(cluster, &membership).await;
     // With an outdated list of members, this node would remove the replicas of new nodes.
@@ -264,6 +277,19 @@ async fn follow(cluster: &Cluster, leader: NodeId) -> Option<ClusterStatus> {
         reconcile(cluster, &membership, &reports, &cluster.replicas().statuses()).await;
     }
     current
+}
+
+/// Whether all nodes run, and each has a working replica with a vote in every partition.
+fn is_settled(status: &ClusterStatus) -> bool {
+    let nodes = status.nodes_in(NodeState::Up);
+    nodes.len() == status.nodes.len()
+        && status.partitions.iter().all(|partition| {
+            partition.replicas.iter().eq(&nodes)
+                && partition.learners.is_empty()
+                && partition.behind.is_empty()
+                && partition.failed.is_empty()
+                && !partition.changing
+        })
 }
 
 async fn fetch_status(cluster: &Cluster, leader: NodeId) -> Option<ClusterStatus> {

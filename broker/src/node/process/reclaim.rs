@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use crate::config::Config;
 use crate::hub::guard;
 
-const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Open files of one directory, including deleted ones.
 const FILES_MAX: usize = 48;
 const STEP_BYTES: u64 = 1 << 20;
