@@ -4,7 +4,8 @@ use std::collections::{BinaryHeap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use actix::{Actor, ArbiterHandle};
+use actix::{Actor, Arbiter, ArbiterHandle};
+use ironhub_api::session::SessionStart;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
@@ -20,9 +21,10 @@ use crate::leader::event_source::Receivers;
 /// far fewer, because idle actors leave memory.
 const ACTIVE_MAX: usize = 1 << 20;
 
-/// The active devices of a partition, and the worker that runs their actors.
+/// The active devices of a partition.
 pub(crate) struct Directory {
     context: Arc<PartitionContext>,
+    /// The worker that runs their actors, unless [a login](Self::handle_for_login) chooses another one.
     arbiter: ArbiterHandle,
     active: Mutex<ActiveDevices>,
     /// They end with the term, like the actors.
@@ -43,12 +45,32 @@ impl Directory {
 
     /// Returns the actor of a device, and activates it if necessary. The device need not exist.
     pub(crate) fn handle(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
-        self.activate(&mut self.active.lock(), device, None)
+        self.activate(&mut self.active.lock(), device, None, &self.arbiter)
     }
 
     /// Returns the actor of an existing device. The caller may not be authenticated yet, so an unknown device id neither
     /// creates an actor nor holds the lock during a read.
     pub(crate) fn handle_if_registered(&self, device: &DeviceId) -> Result<DeviceHandle, HubError> {
+        self.handle_on(device, &self.arbiter)
+    }
+
+    /// Like [`Self::handle_if_registered`]. An MQTT connection has only one device, so a new actor starts on its thread, and
+    /// its requests wake no other one. The many devices of other connections stay spread over all workers.
+    pub(crate) fn handle_for_login(
+        &self,
+        device: &DeviceId,
+        start: SessionStart,
+    ) -> Result<DeviceHandle, HubError> {
+        let current = Arbiter::try_current().filter(|_| start != SessionStart::None);
+        self.handle_on(device, current.as_ref().unwrap_or(&self.arbiter))
+    }
+
+    /// An actor that is not active yet starts on `arbiter`.
+    fn handle_on(
+        &self,
+        device: &DeviceId,
+        arbiter: &ArbiterHandle,
+    ) -> Result<DeviceHandle, HubError> {
         let removals = {
             let active = self.active.lock();
             if let Some(slot) = active.slots.get(device) {
@@ -63,7 +85,7 @@ impl Directory {
         let mut active = self.active.lock();
         // Only its actor changes an identity. One may have come and gone during the read.
         let current = (active.removals == removals).then_some(identity);
-        self.activate(&mut active, device, current)
+        self.activate(&mut active, device, current, arbiter)
     }
 
     /// Returns the actor of a device if it is active.
@@ -77,6 +99,7 @@ impl Directory {
         active: &mut ActiveDevices,
         device: &DeviceId,
         identity: Option<DeviceIdentity>,
+        arbiter: &ArbiterHandle,
     ) -> Result<DeviceHandle, HubError> {
         if let Some(slot) = active.slots.get(device) {
             return Ok(self.new_handle(slot));
@@ -91,7 +114,7 @@ impl Directory {
             None => self.context.load_identity(device)?,
         };
         let identities = Identities::new(device.clone(), self.context.clone(), identity);
-        let addr = DeviceActor::start_in_arbiter(&self.arbiter, |_| DeviceActor::new(identities));
+        let addr = DeviceActor::start_in_arbiter(arbiter, |_| DeviceActor::new(identities));
         let slot = Slot::new(addr, &self.context);
         let handle = self.new_handle(&slot);
         active.slots.insert(device.clone(), slot);

@@ -117,7 +117,7 @@ impl HubState {
         self.links.leaders.announce(id, term, None);
     }
 
-    /// The thread of the actors of a device partition.
+    /// The thread of a device partition, which also runs its actors by default.
     pub(crate) fn worker(&self, partition: PartitionId) -> &ArbiterHandle {
         &self.workers[partition.device_index() % self.workers.len()]
     }

@@ -164,7 +164,8 @@ impl Logins<'_> {
         is_gateway: bool,
     ) -> Result<Attached, HubError> {
         let identity = request.identity.clone();
-        let device = self.leader.existing_actor(&identity.device)?;
+        let directory = self.leader.state.directory(&identity.device);
+        let device = directory.handle_for_login(&identity.device, request.start)?;
         let OpenedSession { session, admitted } =
             device.connect(request, port, gateway_login).await?;
         // From the CONNACK on, no leader may accept an older session. With a full disk, devices can still connect and read.

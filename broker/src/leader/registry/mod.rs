@@ -64,8 +64,16 @@ impl IdentityRegistry<'_> {
         mode: PutMode,
         request: DeviceRequest,
     ) -> Result<DeviceView, HubError> {
+        let is_new = matches!(mode, PutMode::Create);
         let handle = self.leader.writable(&request.id)?;
-        handle.put(PutDevice { mode, request, fresh: random_values::generate(clock::now()) }).await
+        let put = PutDevice { mode, request, fresh: random_values::generate(clock::now()) };
+        let device = handle.put(put).await?;
+        drop(handle);
+        if is_new {
+            // Its first login can then choose the thread of the actor.
+            self.leader.state.directory(&device.identity.id).release(&device.identity.id);
+        }
+        Ok(device)
     }
 
     /// Deletes a device and closes its sessions.

@@ -1,3 +1,5 @@
+use std::thread;
+
 use futures_util::FutureExt;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceStatus;
@@ -6,7 +8,7 @@ use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 
 use crate::hub::test_hub::*;
 use crate::leader::tests::run_with_hub;
-use ironhub_api::session::CloseReason;
+use ironhub_api::session::{CloseReason, SessionStart};
 
 #[test]
 fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
@@ -50,6 +52,27 @@ fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
         drop(handle);
         directory.release(id);
         assert!(directory.active(id).is_some());
+    });
+}
+
+#[test]
+fn only_an_mqtt_login_starts_the_actor_on_its_own_thread() {
+    run_with_hub(async |hub| {
+        let id = &device().device;
+        let directory = hub.state.directory(id);
+        let other = actix::Arbiter::new();
+        for (start, is_on_other) in [(SessionStart::None, false), (SessionStart::Clean, true)] {
+            directory.release(id);
+            let (directory, id) = (directory.clone(), id.clone());
+            let (sender, login) = tokio::sync::oneshot::channel();
+            other.spawn_fn(move || {
+                drop(sender.send((thread::current().id(), directory.handle_for_login(&id, start))));
+            });
+            let (other, handle) = login.await.unwrap();
+            let own = handle.unwrap().execute(|_, _| Ok(thread::current().id())).await.unwrap();
+            assert_eq!(own == other, is_on_other, "{start:?}");
+        }
+        other.stop();
     });
 }
 
