@@ -1,5 +1,6 @@
 //! The `ironhub` binary.
 
+use std::alloc::{GlobalAlloc, Layout};
 use std::process::ExitCode;
 
 use clap::error::{ContextKind, ContextValue};
@@ -7,11 +8,44 @@ use clap::{CommandFactory, Parser, Subcommand};
 use ironhub::backup::BackupArgs;
 use ironhub::config::ServeArgs;
 use ironhub_cli::{EXIT_REFUSED, STYLES, complain};
+use libmimalloc_sys as mimalloc;
 
 /// The hub makes many small, short-lived allocations on several threads. mimalloc is faster at them than the allocator of
-/// the system.
+/// the system. The crate `mimalloc` always calls its functions for aligned blocks, which often take a slow path and a larger
+/// block.
+struct Mimalloc;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Mimalloc = Mimalloc;
+
+// SAFETY: each function returns null or a block with the size and the alignment of the layout. `mi_free` takes all of them.
+unsafe impl GlobalAlloc for Mimalloc {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the alignment of a layout is a power of two, and every block is aligned like a pointer.
+        unsafe {
+            if layout.align() > align_of::<usize>() {
+                mimalloc::mi_malloc_aligned(layout.size(), layout.align()).cast()
+            } else {
+                mimalloc::mi_malloc(layout.size()).cast()
+            }
+        }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: as in `alloc`.
+        unsafe { mimalloc::mi_zalloc_aligned(layout.size(), layout.align()).cast() }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller passes a block of this allocator. The function itself takes the fast path if it can.
+        unsafe { mimalloc::mi_realloc_aligned(block.cast(), size, layout.align()).cast() }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, _: Layout) {
+        // SAFETY: the caller passes a block of this allocator.
+        unsafe { mimalloc::mi_free(block.cast()) }
+    }
+}
 
 const EXAMPLES: &str = "\
 Run a hub with its data in ./data:
