@@ -7,9 +7,10 @@
 #
 # Build arguments:
 #   BASE_IMAGE  Debian 12 or later, or a derivative. The programs run on the release on which they were built.
-#   BINARIES    `build` compiles the programs in the image (15 minutes on two cores). `prebuilt` copies them from PROGRAMS;
+#   BINARIES    `build` compiles the programs in the image (30 minutes on two cores). `prebuilt` copies them from PROGRAMS;
 #               strip them first. Old versions of buildah need this argument in any case.
-#   PROGRAMS    Directory of the prebuilt programs, by default target/release.
+#   PROFILE     `production` optimizes the programs like those of the packages. `release` compiles them in half the time.
+#   PROGRAMS    Directory of the prebuilt programs: target/release, the default, or target/production.
 #
 # scripts/release builds the published images with this file. Podman and buildah keep the health check only with `--format docker`.
 
@@ -24,10 +25,11 @@ COPY .cargo .cargo
 COPY scripts scripts
 RUN scripts/setup && apt-get install -y --no-install-recommends python3 && scripts/rocksdb
 COPY . .
+ARG PROFILE=production
 RUN mkdir -p /out/bin /out/share/doc/ironhub \
-    && bash -c '. scripts/env.sh && cargo build --locked --release --workspace --bins \
+    && bash -c '. scripts/env.sh && cargo build --locked --profile "$PROFILE" --workspace --bins \
         && deploy/release/third-party notices >/out/share/doc/ironhub/THIRD-PARTY-NOTICES.md' \
-    && install --strip target/release/ironhub target/release/ironhub-loadtest /out/bin/ \
+    && install --strip "target/$PROFILE/ironhub" "target/$PROFILE/ironhub-loadtest" /out/bin/ \
     && cp LICENSE /out/share/doc/ironhub/
 
 FROM scratch AS prebuilt
