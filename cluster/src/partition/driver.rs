@@ -222,6 +222,9 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
     }
 
     fn take_proposals(&mut self, now: Instant, joins: bool) {
+        if let Some(arrived) = self.inbox.first_arrival.lock().take() {
+            self.pacing.on_first_command(arrived);
+        }
         if !self.takes_proposals() || !(joins || self.may_batch(now)) {
             return;
         }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, SyncSender};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use crossbeam_channel::{Sender, TrySendError};
@@ -91,6 +91,8 @@ pub(super) struct Inbox<M: StateMachine> {
     pub(super) is_urgent: AtomicBool,
     /// See [`PartitionHandle::is_batching`].
     pub(super) is_batching: AtomicBool,
+    /// The time at which `proposals` got a command while it was empty. The engine thread takes it.
+    pub(super) first_arrival: Mutex<Option<Instant>>,
     pub(super) events: EventSender<M>,
     pub(super) snapshots: Sender<SnapshotMessage>,
     /// Bytes of the commands in `proposals`.
@@ -267,6 +269,9 @@ impl<M: StateMachine> PartitionHandle<M> {
     ) -> Result<(), (ProposalReply<M::Outcome>, ProposeError)> {
         let bytes = command.len();
         let before = self.inbox.bytes.fetch_add(bytes, Ordering::Relaxed);
+        if before == 0 {
+            *self.inbox.first_arrival.lock() = Some(Instant::now());
+        }
         let result = if before + bytes > INBOX_BYTES_MAX {
             Err((reply, ProposeError::Busy))
         } else {

@@ -103,6 +103,7 @@ impl<M: StateMachine> Node<M> {
             wakes_from: AtomicU8::new(WAKES_NEVER),
             is_urgent: AtomicBool::new(false),
             is_batching: AtomicBool::new(false),
+            first_arrival: Mutex::default(),
             events: events_in.clone(),
             snapshots: messages_in,
             bytes: AtomicUsize::new(0),

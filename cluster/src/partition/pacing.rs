@@ -79,6 +79,15 @@ impl Pacing {
         self.waiting_commands >= LARGE_BATCH_COMMANDS && now < self.next_batch
     }
 
+    /// Notes that the first command of the next batch has arrived at this time. While batches are small, each further
+    /// command saves much, so the first one waits a whole interval. Nodes that start their batches together keep their times.
+    pub(super) fn on_first_command(&mut self, arrived: Instant) {
+        let was_small = (2..LARGE_BATCH_COMMANDS).contains(&self.waiting_commands);
+        if was_small && arrived < self.next_batch && self.arrivals.is_empty() {
+            self.next_batch = self.next_batch.max(arrived + BATCH_INTERVAL);
+        }
+    }
+
     /// Whether other nodes may delay the entries of the last batch.
     pub(super) fn may_wait(&self) -> bool {
         self.may_wait
@@ -154,12 +163,7 @@ impl Pacing {
     /// Returns whether the next write must wait. It does if changes have arrived during this one (`is_busy`), or if several
     /// groups have shared it. A client that waits for each reply is therefore never delayed by its own writes.
     pub(super) fn on_write_finished(&mut self, now: Instant, is_busy: bool) -> bool {
-        let was_small = (2..LARGE_BATCH_COMMANDS).contains(&self.waiting_commands);
-        if std::mem::take(&mut self.is_unwritten) && was_small && !is_busy && now < self.next_batch
-        {
-            // No command waits yet, so the next batch can start later and still keep the limit of the delay.
-            self.next_batch = now + BATCH_INTERVAL;
-        }
+        self.is_unwritten = false;
         self.is_holding = (is_busy || self.was_shared) && self.next_write > Some(now);
         self.is_holding
     }
@@ -246,20 +250,25 @@ mod tests {
     }
 
     #[test]
-    fn the_interval_after_a_small_batch_begins_anew_if_no_command_has_arrived_during_its_write() {
-        let took = BATCH_INTERVAL / 4;
-        for (commands, is_busy, is_later) in [
-            (2, false, true),
-            (2, true, false),
-            (1, false, false),
-            (LARGE_BATCH_COMMANDS, false, false),
+    fn after_a_small_batch_the_first_command_waits_a_whole_interval_unless_other_nodes_are_busy() {
+        let late = BATCH_INTERVAL / 2;
+        for (commands, has_others, after, delay) in [
+            (2, false, late, late),
+            (2, true, late, Duration::ZERO),
+            (1, false, late, Duration::ZERO),
+            (LARGE_BATCH_COMMANDS, false, late, Duration::ZERO),
+            (2, false, BATCH_INTERVAL, Duration::ZERO),
         ] {
             let (mut pacing, _) = busy();
             let start = pacing.next_batch();
+            pacing.on_entries(start, NodeId(2), has_others, false);
             pacing.on_batch(start, commands, false);
-            pacing.on_write_finished(start + took, is_busy);
-            let begin = if is_later { start + took } else { start };
-            assert_eq!(pacing.next_batch(), begin + BATCH_INTERVAL, "{commands}, {is_busy}");
+            pacing.on_first_command(start + after);
+            assert_eq!(
+                pacing.next_batch(),
+                start + BATCH_INTERVAL + delay,
+                "{commands}, {after:?}"
+            );
         }
     }
 
