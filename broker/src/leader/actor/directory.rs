@@ -10,6 +10,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
 use ironhub_domain::ids::DeviceId;
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 
 use super::device_actor::DeviceActor;
 use super::handle::{DeviceHandle, Slot};
@@ -133,9 +134,25 @@ impl Directory {
         }
     }
 
-    /// Removes a device from memory immediately if it is not needed. For callers that process many devices once.
-    /// An actor that may still work on a change stays, because the next one would load the identity before that change.
-    pub(crate) fn release(&self, device: &DeviceId) {
+    /// Removes a device from memory if it is not needed. For callers that process many devices once.
+    ///
+    /// The next actor must not load a state that this one is still changing. A change can outlast its request, as that
+    /// of a configuration does. So the actor removes itself, when its mailbox continues.
+    pub(crate) async fn release(self: Arc<Self>, device: &DeviceId) {
+        let (done, removed) = oneshot::channel::<()>();
+        let (directory, id) = (self.clone(), device.clone());
+        let remove = move || {
+            directory.remove_unneeded(&id);
+            drop(done);
+        };
+        match self.active.lock().slots.get(device) {
+            Some(slot) if !slot.is_needed() => slot.try_run(remove),
+            _ => return,
+        }
+        let _ = removed.await;
+    }
+
+    fn remove_unneeded(&self, device: &DeviceId) {
         let ActiveDevices { slots, removals } = &mut *self.active.lock();
         if slots.get(device).is_some_and(|slot| !slot.is_needed() && !slot.was_abandoned()) {
             slots.remove(device);

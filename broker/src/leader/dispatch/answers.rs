@@ -212,7 +212,7 @@ answers! { leader:
     IsOrphaned { operation } => leader.gateways().is_orphaned(&operation).await;
     RemoveParent { operation } => leader.gateways().remove_parent(&operation).await;
     ReleaseDevice { device } => {
-        leader.jobs().release_device(&device);
+        leader.jobs().release_device(&device).await;
         Ok(())
     };
     ImportConfiguration { item } => leader.configurator().import_configuration(&item).await;

@@ -265,7 +265,7 @@ impl Jobs<'_> {
             })
             .await;
         drop(handle);
-        directory.release(&identity.device);
+        directory.release(&identity.device).await;
         done
     }
 

@@ -92,7 +92,7 @@ impl Jobs<'_> {
 
     /// Removes the actor of a device from memory, if it is not in use. Otherwise an import would leave the actors of all
     /// its devices in memory.
-    pub(crate) fn release_device(self, device: &DeviceId) {
-        self.leader.state.directory(device).release(device);
+    pub(crate) async fn release_device(self, device: &DeviceId) {
+        self.leader.state.directory(device).release(device).await;
     }
 }

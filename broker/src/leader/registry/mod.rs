@@ -71,7 +71,7 @@ impl IdentityRegistry<'_> {
         drop(handle);
         if is_new {
             // Its first login can then choose the thread of the actor.
-            self.leader.state.directory(&device.identity.id).release(&device.identity.id);
+            self.leader.state.directory(&device.identity.id).release(&device.identity.id).await;
         }
         Ok(device)
     }

@@ -75,6 +75,11 @@ impl Slot {
         self.was_abandoned.load(Ordering::Acquire)
     }
 
+    /// Lets the actor run `work` after all earlier requests and their changes, unless its mailbox is full.
+    pub(crate) fn try_run(&self, work: impl FnOnce() + Send + 'static) {
+        let _ = self.addr.try_send(Call::Run(Box::new(|_, _| work())));
+    }
+
     pub(crate) fn is_used_after(&self, seconds: u64) -> bool {
         self.used.load(Ordering::Relaxed) > seconds
     }

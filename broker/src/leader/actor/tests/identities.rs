@@ -1,5 +1,7 @@
 use std::thread;
 
+use actix::AsyncContext;
+use actix::fut::wrap_future;
 use futures_util::FutureExt;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceStatus;
@@ -41,7 +43,7 @@ fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
         let id = &device().device;
         let directory = hub.state.directory(id);
         directory.handle(id).unwrap().view().await.unwrap();
-        directory.release(id);
+        directory.clone().release(id).await;
         assert!(directory.active(id).is_none());
 
         let (work, _replies) = std::sync::mpsc::channel();
@@ -50,8 +52,30 @@ fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
             handle.ask::<()>(move |_, reply, _| drop(work.send(reply))).now_or_never().is_none()
         );
         drop(handle);
-        directory.release(id);
+        directory.clone().release(id).await;
         assert!(directory.active(id).is_some());
+    });
+}
+
+#[test]
+fn an_actor_is_not_released_before_a_change_that_outlasts_its_request() {
+    run_with_hub(async |hub| {
+        let id = &device().device;
+        let directory = hub.state.directory(id);
+        let (finish, finished) = tokio::sync::oneshot::channel::<()>();
+        let handle = directory.handle(id).unwrap();
+        let pause = handle.execute(|_, ctx| {
+            ctx.wait(wrap_future(finished.map(drop)));
+            Ok(())
+        });
+        pause.await.unwrap();
+        drop(handle);
+        let mut release = Box::pin(directory.clone().release(id));
+        assert!(release.as_mut().now_or_never().is_none());
+        assert!(directory.active(id).is_some());
+        drop(finish);
+        release.await;
+        assert!(directory.active(id).is_none());
     });
 }
 
@@ -62,7 +86,7 @@ fn only_an_mqtt_login_starts_the_actor_on_its_own_thread() {
         let directory = hub.state.directory(id);
         let other = actix::Arbiter::new();
         for (start, is_on_other) in [(SessionStart::None, false), (SessionStart::Clean, true)] {
-            directory.release(id);
+            directory.clone().release(id).await;
             let (directory, id) = (directory.clone(), id.clone());
             let (sender, login) = tokio::sync::oneshot::channel();
             other.spawn_fn(move || {
