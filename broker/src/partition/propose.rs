@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_cluster::partition::{
-    GroupStatus, Leadership, MemberChange, PartitionHandle, ProposeError, Urgency,
+    GroupStatus, Leadership, MemberChange, PartitionHandle, ProposeError, Rest, Urgency,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
@@ -124,9 +124,9 @@ impl Partition {
         }
     }
 
-    /// See [`PartitionHandle::is_batching`]. It is the same for all partitions.
-    pub fn is_batching(&self) -> bool {
-        self.handle.is_batching()
+    /// See [`PartitionHandle::rest`]. It is the same for all partitions.
+    pub fn rest(&self) -> &Rest {
+        self.handle.rest()
     }
 
     /// Status and metrics of the replication engine.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use ironhub_cluster::partition::publish_if_changed;
 use ironhub_domain::blob::FileChange;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::PartitionId;
@@ -116,12 +117,8 @@ impl Watermarks {
     pub(super) fn publish(&self, partition: PartitionId, stream: Stream, log: EventLog) {
         let Some(watermarks) = self.partitions.get(partition.index()) else { return };
         match stream {
-            Stream::BUILT_IN => send_if_changed(&watermarks.built_in, log),
-            other => send_if_changed(watermarks.others.lock().entry(other).or_default(), log),
+            Stream::BUILT_IN => publish_if_changed(&watermarks.built_in, log),
+            other => publish_if_changed(watermarks.others.lock().entry(other).or_default(), log),
         }
     }
-}
-
-fn send_if_changed(sender: &watch::Sender<EventLog>, log: EventLog) {
-    sender.send_if_modified(|current| std::mem::replace(current, log) != log);
 }

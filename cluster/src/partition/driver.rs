@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use super::engine::Engine;
 use super::error::{NodeError, ProposeError};
-use super::handle::{Inbox, Urgency, Views, WAKES_NEVER, uptime};
+use super::handle::{Inbox, Urgency, Views, WAKES_NEVER, publish_if_changed, uptime};
 use super::limits::{POLL_INPUTS_MAX, TICK};
 use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
@@ -88,6 +88,8 @@ pub(super) struct Driver<M: StateMachine, T> {
     pub(super) inbox: Arc<Inbox<M>>,
     pub(super) writer: SyncSender<WriteRequest>,
     pub(super) pacing: Pacing,
+    /// Whether this node has ever sent a message to another one.
+    pub(super) has_peers: bool,
     /// Ticks since the node was told to stop.
     pub(super) stopping: Option<u32>,
     pub(super) flush_jobs: crossbeam_channel::Sender<FlushJob>,
@@ -242,7 +244,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         if count > 0 || joins {
             self.pacing.on_batch(now, count, is_urgent);
         }
-        self.inbox.is_batching.store(self.pacing.is_batching(now), Ordering::Relaxed);
+        self.inbox.rest.expect(self.pacing.expected_batch(now), self.has_peers);
     }
 
     fn take_event(&mut self, event: Event<M>) -> Result<(), NodeError> {
@@ -315,6 +317,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         if messages.is_empty() {
             return;
         }
+        self.has_peers = true;
         let sender = Sender { may_wait: self.pacing.may_wait(), ..self.engine.sender() };
         let mut by_node: BTreeMap<NodeId, Vec<PeerMessage>> = BTreeMap::new();
         for (to, message) in messages {
@@ -336,14 +339,18 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         self.send(out.messages);
         // Before the answers, so that the published index includes every acknowledged entry.
         for (group, index) in out.progress {
-            self.views.of(group).applied.send_replace(index);
+            publish_if_changed(&self.views.of(group).applied, index);
         }
+        let has_answers = !out.completions.is_empty() || !out.done.is_empty();
         for (reply, result) in out.completions {
             reply.answer(result);
         }
         for (reply, result) in out.done {
             // The caller may no longer be interested.
             let _ = reply.send(result);
+        }
+        if has_answers {
+            self.inbox.rest.on_answers();
         }
         for (group, leadership) in out.leadership {
             tracing::debug!(
@@ -379,9 +386,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             lag = status.lag.iter().filter_map(|(_, lag)| *lag).fold(lag, u64::max);
             let view = self.views.of(group);
             // It also changes without an entry: at the start, and when the replica is replaced.
-            view.applied.send_if_modified(|known| {
-                std::mem::replace(known, status.applied) != status.applied
-            });
+            publish_if_changed(&view.applied, status.applied);
             *view.status.lock() = status;
         }
         if is_complete {

@@ -1,6 +1,6 @@
 //! Access to one partition from the rest of the process.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, SyncSender};
@@ -16,6 +16,7 @@ use super::error::ProposeError;
 use super::limits::{BATCH_BYTES_FULL, INBOX_BYTES_MAX, LEASE_TICKS, TICK};
 use super::membership::MemberChange;
 use super::output::{GroupStatus, Leadership};
+use super::rest::Rest;
 use super::views::ViewResult;
 use super::wakeup::Wakeup;
 use super::workers::SnapshotMessage;
@@ -31,12 +32,20 @@ pub(super) struct GroupView {
 
 /// The views of all groups. They are created on demand and never removed.
 #[derive(Default)]
-pub(super) struct Views(Mutex<HashMap<GroupId, Arc<GroupView>>>);
+pub(super) struct Views(Mutex<BTreeMap<GroupId, Arc<GroupView>>>);
 
 impl Views {
     pub(super) fn of(&self, group: GroupId) -> Arc<GroupView> {
         Arc::clone(self.0.lock().entry(group).or_default())
     }
+}
+
+/// Sets a watched value that changes with each batch. Without receivers, this saves the many locks of a notification.
+pub fn publish_if_changed<T: Copy + PartialEq>(sender: &watch::Sender<T>, value: T) {
+    // A receiver that is not counted yet can read the value only after this function has released it.
+    sender.send_if_modified(|known| {
+        std::mem::replace(known, value) != value && sender.receiver_count() > 0
+    });
 }
 
 /// Whether a command may wait for others, so that they share one batch.
@@ -89,8 +98,7 @@ pub(super) struct Inbox<M: StateMachine> {
     pub(super) wakes_from: AtomicU8,
     /// Whether `proposals` must not wait for the next batch.
     pub(super) is_urgent: AtomicBool,
-    /// See [`PartitionHandle::is_batching`].
-    pub(super) is_batching: AtomicBool,
+    pub(super) rest: Rest,
     /// The time at which `proposals` got a command while it was empty. The engine thread takes it.
     pub(super) first_arrival: Mutex<Option<Instant>>,
     pub(super) events: EventSender<M>,
@@ -243,10 +251,9 @@ impl<M: StateMachine> PartitionHandle<M> {
         self.view.leadership.borrow().leading && uptime().saturating_sub(ticked_at) < lease
     }
 
-    /// Whether many commands wait for the budget of this node, and none is urgent. A short delay before a proposal then
-    /// costs its client little.
-    pub fn is_batching(&self) -> bool {
-        self.inbox.is_batching.load(Ordering::Relaxed)
+    /// The schedule of the threads that propose commands to this node.
+    pub fn rest(&self) -> &Rest {
+        &self.inbox.rest
     }
 
     /// The term in which this node leads, as the engine published it last.

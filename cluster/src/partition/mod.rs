@@ -49,6 +49,7 @@ mod ready;
 mod record;
 mod recovery;
 mod replicas;
+mod rest;
 mod rollback;
 mod snapshot;
 mod stagnation;
@@ -62,12 +63,13 @@ pub use config::EngineConfig;
 pub use defect::{Defect, Defects};
 pub use engine::Engine;
 pub use error::{NodeError, ProposeError, ReplicaError};
-pub use handle::{PartitionHandle, Urgency};
+pub use handle::{PartitionHandle, Urgency, publish_if_changed};
 pub use membership::{MemberChange, Membership};
 pub use node::{Node, NodeConfig};
 pub use output::{
     FetchRequest, FetchResult, GroupStatus, Leadership, Output, WriteRequest, WriteToken,
 };
+pub use rest::{Rest, WorkTurn};
 pub use rollback::LogPosition;
 pub use snapshot::{SnapshotConfig, SnapshotOutput, Snapshots};
 pub use transport::{

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::limits::{BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY, GATHER_TIME, JOIN_TIME};
+use super::rest::ExpectedBatch;
 use crate::machine::NodeId;
 
 /// After this many batches in a row for which a single command has waited, the only client waits for each reply. The budget
@@ -74,9 +75,10 @@ impl Pacing {
         self.next_batch
     }
 
-    /// Whether many commands wait for each batch.
-    pub(super) fn is_batching(&self, now: Instant) -> bool {
-        self.waiting_commands >= LARGE_BATCH_COMMANDS && now < self.next_batch
+    /// The next batch, if many commands wait for each one.
+    pub(super) fn expected_batch(&self, now: Instant) -> Option<ExpectedBatch> {
+        let batch = ExpectedBatch { start: self.next_batch, commands: self.waiting_commands };
+        (batch.commands >= LARGE_BATCH_COMMANDS && now < batch.start).then_some(batch)
     }
 
     /// Notes that the first command of the next batch has arrived at this time. While batches are small, each further

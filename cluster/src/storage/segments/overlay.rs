@@ -38,7 +38,7 @@ impl Overlay {
 
     pub(super) fn apply(&mut self, change: &Change) {
         match change {
-            Change::Put(_, key, value) => self.insert(key, Some(value.as_slice().into())),
+            Change::Put(_, key, value) => self.put(key, value),
             Change::Delete(_, key) => self.insert(key, None),
             Change::DeleteRange(_, from, to) if from >= to => {}
             Change::DeleteRange(_, from, to) => {
@@ -49,6 +49,15 @@ impl Overlay {
                 }
                 self.deleted.push(from.clone()..to.clone());
             }
+        }
+    }
+
+    /// Counters keep their length, so their new values need no allocation unless a reader shares the old ones.
+    fn put(&mut self, key: &[u8], value: &[u8]) {
+        let known = self.rows.get_mut_cow(key).and_then(Option::as_mut).and_then(Arc::get_mut);
+        match known {
+            Some(known) if known.len() == value.len() => known.copy_from_slice(value),
+            _ => self.insert(key, Some(value.into())),
         }
     }
 

@@ -1,0 +1,191 @@
+//! Lets the threads that propose commands sleep while these would only wait for the next batch.
+//!
+//! A wakeup costs more than a message. On a single node, a thread therefore wakes twice for each large batch: shortly before
+//! it, to read its sockets, and for the answers. In a cluster, a message may have to reach another node before its batch, so
+//! the threads poll once per [`POLL_INTERVAL`]. They also do so while other requests than telemetry are under way.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+use super::limits::BATCH_INTERVAL;
+
+/// Each step of a request through a thread can take this much longer. Half of it saved no CPU time.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Long enough for the further steps of a request, and for the answer of a nearby device.
+const ALERT_TIME: Duration = Duration::from_millis(10);
+/// The threads wake this long before a batch, and [`READ_TIME`] earlier for each expected command.
+const WAKEUP_TIME: Duration = Duration::from_micros(150);
+const READ_TIME: Duration = Duration::from_micros(10);
+
+/// A batch that many commands will wait for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ExpectedBatch {
+    pub(super) start: Instant,
+    pub(super) commands: usize,
+}
+
+/// The schedule of all threads that propose commands to one node.
+#[derive(Debug, Default)]
+pub struct Rest {
+    /// Saves the lock on a quiet node.
+    is_batching: AtomicBool,
+    schedule: Mutex<Schedule>,
+}
+
+#[derive(Debug, Default)]
+struct Schedule {
+    /// The time at which the threads must read for the next batch. `None` in a cluster.
+    read_at: Option<Instant>,
+    alert_until: Option<Instant>,
+    interruptions: u64,
+    /// Not a condition variable, whose threads would compete for the lock when they wake.
+    sleepers: Vec<Thread>,
+}
+
+/// The work of a thread from one wakeup to the next sleep.
+#[derive(Clone, Copy, Debug)]
+pub struct WorkTurn {
+    started: Instant,
+    interruptions: u64,
+}
+
+impl Rest {
+    /// Call it when a thread wakes. Returns `None` if the thread must not sleep after its work.
+    pub fn start_turn(&self) -> Option<WorkTurn> {
+        self.is_batching.load(Ordering::Relaxed).then(|| WorkTurn {
+            started: Instant::now(),
+            interruptions: self.schedule.lock().interruptions,
+        })
+    }
+
+    /// Call it when the thread has no more work. Blocks until it should poll its sockets again, which is about
+    /// [`BATCH_INTERVAL`] at most.
+    pub fn finish_turn(&self, turn: WorkTurn) {
+        let mut schedule = self.schedule.lock();
+        if let Some(until) = schedule.next_read(turn.started) {
+            if schedule.interruptions == turn.interruptions {
+                let own = thread::current();
+                schedule.sleepers.push(own.clone());
+                drop(schedule);
+                thread::park_timeout(until.saturating_duration_since(Instant::now()));
+                self.schedule.lock().sleepers.retain(|sleeper| sleeper.id() != own.id());
+            }
+        } else if self.is_batching.load(Ordering::Relaxed) {
+            drop(schedule);
+            thread::sleep(POLL_INTERVAL.saturating_sub(turn.started.elapsed()));
+        }
+    }
+
+    /// Notes a request that does not wait for a batch, so that its further steps are quick.
+    pub fn alert(&self) {
+        if self.is_batching.load(Ordering::Relaxed) {
+            self.schedule.lock().alert_until = Some(Instant::now() + ALERT_TIME);
+            self.interrupt();
+        }
+    }
+
+    /// Sets the next batch, or `None` if commands would not wait for one.
+    pub(super) fn expect(&self, batch: Option<ExpectedBatch>, has_peers: bool) {
+        let was_batching = self.is_batching.swap(batch.is_some(), Ordering::Relaxed);
+        if !was_batching && batch.is_none() {
+            return;
+        }
+        let read_at = batch.filter(|_| !has_peers).and_then(ExpectedBatch::read_at);
+        self.schedule.lock().read_at = read_at;
+        if read_at.is_none() {
+            self.interrupt();
+        }
+    }
+
+    /// Notes that the threads have answers.
+    pub(super) fn on_answers(&self) {
+        if self.is_batching.load(Ordering::Relaxed) {
+            self.interrupt();
+        }
+    }
+
+    /// Ends each sleep after a turn that has already started.
+    fn interrupt(&self) {
+        let mut schedule = self.schedule.lock();
+        schedule.interruptions += 1;
+        let sleepers = std::mem::take(&mut schedule.sleepers);
+        drop(schedule);
+        sleepers.iter().for_each(Thread::unpark);
+    }
+}
+
+impl ExpectedBatch {
+    /// `None` if the batch is so large that several polls cost little.
+    fn read_at(self) -> Option<Instant> {
+        let lead = WAKEUP_TIME + READ_TIME.saturating_mul(self.commands.try_into().ok()?);
+        self.start.checked_sub(lead).filter(|_| lead <= POLL_INTERVAL)
+    }
+}
+
+impl Schedule {
+    /// The time until which a thread may sleep whose turn has started at `started`.
+    fn next_read(&self, started: Instant) -> Option<Instant> {
+        let read_at = self.read_at.filter(|_| self.alert_until < Some(started))?;
+        Some(if started < read_at { read_at } else { read_at + BATCH_INTERVAL })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    /// A node that expects 20 commands at `start`.
+    fn expecting(start: Instant, has_peers: bool) -> Rest {
+        let rest = Rest::default();
+        rest.expect(Some(ExpectedBatch { start, commands: 20 }), has_peers);
+        rest
+    }
+
+    #[test]
+    fn a_thread_reads_once_shortly_before_each_batch() {
+        let now = Instant::now();
+        let start = now + BATCH_INTERVAL;
+        let schedule = expecting(start, false).schedule.into_inner();
+        let read_at = start - Duration::from_micros(350);
+        assert_eq!(schedule.next_read(now), Some(read_at));
+        assert_eq!(schedule.next_read(read_at), Some(read_at + BATCH_INTERVAL));
+    }
+
+    #[test]
+    fn threads_keep_polling_in_a_cluster_for_huge_batches_and_after_other_requests() {
+        let now = Instant::now();
+        let start = now + HOUR;
+        let huge = Rest::default();
+        huge.expect(Some(ExpectedBatch { start, commands: 100 }), false);
+        let alerted = expecting(start, false);
+        alerted.alert();
+        assert!(alerted.schedule.lock().next_read(now + HOUR / 2).is_some());
+        for rest in [expecting(start, true), huge, alerted] {
+            assert!(rest.start_turn().is_some());
+            assert_eq!(rest.schedule.lock().next_read(now), None);
+        }
+    }
+
+    /// A missed interruption would let the test hang.
+    #[test]
+    fn answers_other_requests_and_the_end_of_the_load_end_a_sleep() {
+        let ends: [fn(&Rest); 3] = [Rest::on_answers, Rest::alert, |rest| rest.expect(None, false)];
+        for end in ends {
+            let rest = expecting(Instant::now() + HOUR, false);
+            let turn = rest.start_turn().unwrap();
+            thread::scope(|scope| {
+                scope.spawn(|| rest.finish_turn(turn));
+                thread::sleep(Duration::from_millis(20));
+                end(&rest);
+            });
+            // It also ends the sleep of a thread that was still at work.
+            rest.finish_turn(turn);
+        }
+        assert!(Rest::default().start_turn().is_none());
+    }
+}
