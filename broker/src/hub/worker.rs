@@ -1,7 +1,7 @@
 //! The worker threads, which run the connections and the device actors.
 //!
 //! While telemetry waits for its batch anyway, a worker sleeps between two polls of its sockets, as
-//! [`Rest`](ironhub_cluster::partition::Rest) tells it. Reads, proposals, frames of links and acknowledgements then share one
+//! [`PollSchedule`](ironhub_cluster::partition::PollSchedule) tells it. Reads, proposals, frames of links and acknowledgements then share one
 //! wakeup.
 
 use std::cell::Cell;
@@ -20,10 +20,10 @@ pub(super) fn start_worker(partition: &Partition) -> Arbiter {
     Arbiter::with_tokio_rt(move || {
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
-            .on_thread_unpark(move || TURN.set(waking.rest().start_turn()))
+            .on_thread_unpark(move || TURN.set(waking.poll_schedule().start_turn()))
             .on_thread_park(move || {
                 if let Some(turn) = TURN.take() {
-                    parking.rest().finish_turn(turn);
+                    parking.poll_schedule().finish_turn(turn);
                 }
             })
             .build()

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ironhub_cluster::partition::{
-    GroupStatus, Leadership, MemberChange, PartitionHandle, ProposeError, Rest, Urgency,
+    GroupStatus, Leadership, MemberChange, PartitionHandle, PollSchedule, ProposeError, Urgency,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
@@ -124,9 +124,9 @@ impl Partition {
         }
     }
 
-    /// See [`PartitionHandle::rest`]. It is the same for all partitions.
-    pub fn rest(&self) -> &Rest {
-        self.handle.rest()
+    /// See [`PartitionHandle::poll_schedule`]. It is the same for all partitions.
+    pub fn poll_schedule(&self) -> &PollSchedule {
+        self.handle.poll_schedule()
     }
 
     /// Status and metrics of the replication engine.

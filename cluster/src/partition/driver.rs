@@ -244,7 +244,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         if count > 0 || joins {
             self.pacing.on_batch(now, count, is_urgent);
         }
-        self.inbox.rest.expect(self.pacing.expected_batch(now), self.has_peers);
+        self.inbox.poll_schedule.expect(self.pacing.expected_batch(now), self.has_peers);
     }
 
     fn take_event(&mut self, event: Event<M>) -> Result<(), NodeError> {
@@ -350,7 +350,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             let _ = reply.send(result);
         }
         if has_answers {
-            self.inbox.rest.on_answers();
+            self.inbox.poll_schedule.on_answers();
         }
         for (group, leadership) in out.leadership {
             tracing::debug!(

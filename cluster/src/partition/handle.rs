@@ -16,7 +16,7 @@ use super::error::ProposeError;
 use super::limits::{BATCH_BYTES_FULL, INBOX_BYTES_MAX, LEASE_TICKS, TICK};
 use super::membership::MemberChange;
 use super::output::{GroupStatus, Leadership};
-use super::rest::Rest;
+use super::poll_schedule::PollSchedule;
 use super::views::ViewResult;
 use super::wakeup::Wakeup;
 use super::workers::SnapshotMessage;
@@ -98,7 +98,7 @@ pub(super) struct Inbox<M: StateMachine> {
     pub(super) wakes_from: AtomicU8,
     /// Whether `proposals` must not wait for the next batch.
     pub(super) is_urgent: AtomicBool,
-    pub(super) rest: Rest,
+    pub(super) poll_schedule: PollSchedule,
     /// The time at which `proposals` got a command while it was empty. The engine thread takes it.
     pub(super) first_arrival: Mutex<Option<Instant>>,
     pub(super) events: EventSender<M>,
@@ -252,8 +252,8 @@ impl<M: StateMachine> PartitionHandle<M> {
     }
 
     /// The schedule of the threads that propose commands to this node.
-    pub fn rest(&self) -> &Rest {
-        &self.inbox.rest
+    pub fn poll_schedule(&self) -> &PollSchedule {
+        &self.inbox.poll_schedule
     }
 
     /// The term in which this node leads, as the engine published it last.

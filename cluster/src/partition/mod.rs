@@ -44,12 +44,12 @@ mod pacing;
 mod peers;
 mod persist;
 mod poll;
+mod poll_schedule;
 mod proposals;
 mod ready;
 mod record;
 mod recovery;
 mod replicas;
-mod rest;
 mod rollback;
 mod snapshot;
 mod stagnation;
@@ -69,7 +69,7 @@ pub use node::{Node, NodeConfig};
 pub use output::{
     FetchRequest, FetchResult, GroupStatus, Leadership, Output, WriteRequest, WriteToken,
 };
-pub use rest::{Rest, WorkTurn};
+pub use poll_schedule::{PollSchedule, WorkTurn};
 pub use rollback::LogPosition;
 pub use snapshot::{SnapshotConfig, SnapshotOutput, Snapshots};
 pub use transport::{

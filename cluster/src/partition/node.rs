@@ -18,7 +18,7 @@ use super::error::{NodeError, ProposeError, panic_message};
 use super::handle::{EventSender, Inbox, PartitionHandle, Views, WAKES_NEVER, uptime};
 use super::limits::{INBOX_INPUTS_MAX, SYNC_INTERVAL};
 use super::pacing::Pacing;
-use super::rest::Rest;
+use super::poll_schedule::PollSchedule;
 use super::snapshot::{SnapshotConfig, Snapshots};
 use super::transport::{Envelope, MessageKind, Transport};
 use super::wakeup::Wakeup;
@@ -103,7 +103,7 @@ impl<M: StateMachine> Node<M> {
             proposals: proposals_in,
             wakes_from: AtomicU8::new(WAKES_NEVER),
             is_urgent: AtomicBool::new(false),
-            rest: Rest::default(),
+            poll_schedule: PollSchedule::default(),
             first_arrival: Mutex::default(),
             events: events_in.clone(),
             snapshots: messages_in,

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::limits::{BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY, GATHER_TIME, JOIN_TIME};
-use super::rest::ExpectedBatch;
+use super::poll_schedule::ExpectedBatch;
 use crate::machine::NodeId;
 
 /// After this many batches in a row for which a single command has waited, the only client waits for each reply. The budget

@@ -291,7 +291,7 @@ impl DeviceHandle {
     /// Waits for room in the mailbox. The number of waiting callers is bounded by the limits of connections and
     /// requests.
     pub(super) async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> Call) -> Result<T, HubError> {
-        self.context().partition().rest().alert();
+        self.context().partition().poll_schedule().alert();
         let (reply, answer) = Reply::channel();
         let waiting = guard((), |()| self.slot.was_abandoned.store(true, Ordering::Release));
         self.slot.addr.send(call(reply)).await.map_err(|_| HubError::ShuttingDown)?;

@@ -29,14 +29,14 @@ pub(super) struct ExpectedBatch {
 
 /// The schedule of all threads that propose commands to one node.
 #[derive(Debug, Default)]
-pub struct Rest {
+pub struct PollSchedule {
     /// Saves the lock on a quiet node.
     is_batching: AtomicBool,
-    schedule: Mutex<Schedule>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Schedule {
+struct State {
     /// The time at which the threads must read for the next batch. `None` in a cluster.
     read_at: Option<Instant>,
     alert_until: Option<Instant>,
@@ -52,29 +52,29 @@ pub struct WorkTurn {
     interruptions: u64,
 }
 
-impl Rest {
+impl PollSchedule {
     /// Call it when a thread wakes. Returns `None` if the thread must not sleep after its work.
     pub fn start_turn(&self) -> Option<WorkTurn> {
         self.is_batching.load(Ordering::Relaxed).then(|| WorkTurn {
             started: Instant::now(),
-            interruptions: self.schedule.lock().interruptions,
+            interruptions: self.state.lock().interruptions,
         })
     }
 
     /// Call it when the thread has no more work. Blocks until it should poll its sockets again, which is about
     /// [`BATCH_INTERVAL`] at most.
     pub fn finish_turn(&self, turn: WorkTurn) {
-        let mut schedule = self.schedule.lock();
-        if let Some(until) = schedule.next_read(turn.started) {
-            if schedule.interruptions == turn.interruptions {
+        let mut state = self.state.lock();
+        if let Some(until) = state.next_read(turn.started) {
+            if state.interruptions == turn.interruptions {
                 let own = thread::current();
-                schedule.sleepers.push(own.clone());
-                drop(schedule);
+                state.sleepers.push(own.clone());
+                drop(state);
                 thread::park_timeout(until.saturating_duration_since(Instant::now()));
-                self.schedule.lock().sleepers.retain(|sleeper| sleeper.id() != own.id());
+                self.state.lock().sleepers.retain(|sleeper| sleeper.id() != own.id());
             }
         } else if self.is_batching.load(Ordering::Relaxed) {
-            drop(schedule);
+            drop(state);
             thread::sleep(POLL_INTERVAL.saturating_sub(turn.started.elapsed()));
         }
     }
@@ -82,7 +82,7 @@ impl Rest {
     /// Notes a request that does not wait for a batch, so that its further steps are quick.
     pub fn alert(&self) {
         if self.is_batching.load(Ordering::Relaxed) {
-            self.schedule.lock().alert_until = Some(Instant::now() + ALERT_TIME);
+            self.state.lock().alert_until = Some(Instant::now() + ALERT_TIME);
             self.interrupt();
         }
     }
@@ -94,7 +94,7 @@ impl Rest {
             return;
         }
         let read_at = batch.filter(|_| !has_peers).and_then(ExpectedBatch::read_at);
-        self.schedule.lock().read_at = read_at;
+        self.state.lock().read_at = read_at;
         if read_at.is_none() {
             self.interrupt();
         }
@@ -109,10 +109,10 @@ impl Rest {
 
     /// Ends each sleep after a turn that has already started.
     fn interrupt(&self) {
-        let mut schedule = self.schedule.lock();
-        schedule.interruptions += 1;
-        let sleepers = std::mem::take(&mut schedule.sleepers);
-        drop(schedule);
+        let mut state = self.state.lock();
+        state.interruptions += 1;
+        let sleepers = std::mem::take(&mut state.sleepers);
+        drop(state);
         sleepers.iter().for_each(Thread::unpark);
     }
 }
@@ -125,7 +125,7 @@ impl ExpectedBatch {
     }
 }
 
-impl Schedule {
+impl State {
     /// The time until which a thread may sleep whose turn has started at `started`.
     fn next_read(&self, started: Instant) -> Option<Instant> {
         let read_at = self.read_at.filter(|_| self.alert_until < Some(started))?;
@@ -140,52 +140,55 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     /// A node that expects 20 commands at `start`.
-    fn expecting(start: Instant, has_peers: bool) -> Rest {
-        let rest = Rest::default();
-        rest.expect(Some(ExpectedBatch { start, commands: 20 }), has_peers);
-        rest
+    fn expecting(start: Instant, has_peers: bool) -> PollSchedule {
+        let schedule = PollSchedule::default();
+        schedule.expect(Some(ExpectedBatch { start, commands: 20 }), has_peers);
+        schedule
     }
 
     #[test]
     fn a_thread_reads_once_shortly_before_each_batch() {
         let now = Instant::now();
         let start = now + BATCH_INTERVAL;
-        let schedule = expecting(start, false).schedule.into_inner();
+        let state = expecting(start, false).state.into_inner();
         let read_at = start - Duration::from_micros(350);
-        assert_eq!(schedule.next_read(now), Some(read_at));
-        assert_eq!(schedule.next_read(read_at), Some(read_at + BATCH_INTERVAL));
+        assert_eq!(state.next_read(now), Some(read_at));
+        assert_eq!(state.next_read(read_at), Some(read_at + BATCH_INTERVAL));
     }
 
     #[test]
     fn threads_keep_polling_in_a_cluster_for_huge_batches_and_after_other_requests() {
         let now = Instant::now();
         let start = now + HOUR;
-        let huge = Rest::default();
+        let huge = PollSchedule::default();
         huge.expect(Some(ExpectedBatch { start, commands: 100 }), false);
         let alerted = expecting(start, false);
         alerted.alert();
-        assert!(alerted.schedule.lock().next_read(now + HOUR / 2).is_some());
-        for rest in [expecting(start, true), huge, alerted] {
-            assert!(rest.start_turn().is_some());
-            assert_eq!(rest.schedule.lock().next_read(now), None);
+        assert!(alerted.state.lock().next_read(now + HOUR / 2).is_some());
+        for schedule in [expecting(start, true), huge, alerted] {
+            assert!(schedule.start_turn().is_some());
+            assert_eq!(schedule.state.lock().next_read(now), None);
         }
     }
 
     /// A missed interruption would let the test hang.
     #[test]
     fn answers_other_requests_and_the_end_of_the_load_end_a_sleep() {
-        let ends: [fn(&Rest); 3] = [Rest::on_answers, Rest::alert, |rest| rest.expect(None, false)];
+        let ends: [fn(&PollSchedule); 3] =
+            [PollSchedule::on_answers, PollSchedule::alert, |schedule| {
+                schedule.expect(None, false)
+            }];
         for end in ends {
-            let rest = expecting(Instant::now() + HOUR, false);
-            let turn = rest.start_turn().unwrap();
+            let schedule = expecting(Instant::now() + HOUR, false);
+            let turn = schedule.start_turn().unwrap();
             thread::scope(|scope| {
-                scope.spawn(|| rest.finish_turn(turn));
+                scope.spawn(|| schedule.finish_turn(turn));
                 thread::sleep(Duration::from_millis(20));
-                end(&rest);
+                end(&schedule);
             });
             // It also ends the sleep of a thread that was still at work.
-            rest.finish_turn(turn);
+            schedule.finish_turn(turn);
         }
-        assert!(Rest::default().start_turn().is_none());
+        assert!(PollSchedule::default().start_turn().is_none());
     }
 }
