@@ -163,10 +163,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream<S> {
         let mut stream = Self { socket, session, record_data };
         loop {
             let sent = poll_fn(|cx| stream.poll_send(cx)).await;
-            stream.session.check().and(sent)?;
+            stream.session.check()?;
             if !stream.session.tls.is_handshaking() {
+                // A client of TLS 1.3 can send its request and reset the connection before it gets its session ticket.
+                // The request must still be read, so only the next write reports the failure.
+                stream.session.outgoing = Vec::new();
                 return Ok(stream);
             }
+            sent?;
             if stream.session.is_ended {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }

@@ -5,7 +5,9 @@ import array
 import asyncio
 import fcntl
 import json
+import signal
 import socket
+import ssl
 import struct
 import termios
 
@@ -17,7 +19,7 @@ from raw_http import API, Http, target
 from raw_message import message
 from raw_mqtt import MqttDevice
 from raw_service import FEEDBACK, Service, service_token
-from waiting import until
+from waiting import LIMIT, freeze, until
 from streams import abort
 
 COMMANDS = 16
@@ -174,3 +176,29 @@ async def test_http_requests_are_processed_after_an_immediate_close(hub, device,
     await request("PATCH", f"/twins/{device.id}?{API}", patch, service_token(hub), If_Match="*")
     await asyncio.to_thread(until, lambda: hub.registry.twin(device).get("tags") == {"how": how}, "the new tag")
     await asyncio.to_thread(check_telemetry, hub, device, 1)
+
+
+@pytest.mark.one_node("it freezes the process that has the connection")
+def test_http_request_is_processed_if_the_hub_cannot_send_its_session_ticket(hub, device):
+    """The end of the handshake, the request and the reset all arrive before the hub reads again."""
+    received, to_send = ssl.MemoryBIO(), ssl.MemoryBIO()
+    tls = ssl.create_default_context(cafile=hub.ca).wrap_bio(received, to_send, server_hostname=hub.hostname)
+    connection = socket.create_connection((hub.hostname, 443), LIMIT)
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    while True:
+        try:
+            tls.do_handshake()
+            break
+        except ssl.SSLWantReadError:
+            connection.sendall(to_send.read())
+            received.write(connection.recv(1 << 16) or pytest.fail("the hub closed the connection"))
+    assert tls.version() == "TLSv1.3"
+    head = f"POST {target(device, 'messages/events')} HTTP/1.1\r\nHost: localhost\r\nAuthorization: {device.token()}"
+    tls.write(f"{head}\r\nContent-Length: 1\r\n\r\n0".encode())
+    freeze(hub.process)
+    try:
+        connection.sendall(to_send.read())
+        connection.close()
+    finally:
+        hub.process.send_signal(signal.SIGCONT)
+    check_telemetry(hub, device, 1)

@@ -96,6 +96,26 @@ async fn data_before_a_broken_record_or_a_lost_connection_is_delivered() {
 }
 
 #[tokio::test]
+async fn data_of_a_client_that_left_before_its_session_ticket_is_delivered() {
+    let server = Server::new("left");
+    let (near, far) = duplex(1 << 16);
+    let leaving = async {
+        let connector = TlsConnector::from(Arc::new(server.client(&version::TLS13, None)));
+        let mut client = connector.connect("localhost".try_into().unwrap(), near).await.unwrap();
+        client.write_all(b"last words").await.unwrap();
+        client.shutdown().await.unwrap();
+    };
+    let ((), accepted) = tokio::join!(leaving, handshake::accept(far, 0, &server.config, None));
+    let mut stream = accepted.unwrap();
+    // An HTTP server flushes before it has processed the request.
+    stream.flush().await.unwrap();
+    let mut received = Vec::new();
+    stream.read_to_end(&mut received).await.unwrap();
+    assert_eq!(received, b"last words");
+    assert_eq!(stream.write_u8(1).await.unwrap_err().kind(), ErrorKind::BrokenPipe);
+}
+
+#[tokio::test]
 async fn a_client_that_does_not_read_stops_the_writer() {
     let server = Server::new("unread");
     let (_client, mut stream) = connect(&server, server.client(VERSIONS[1], None), 1 << 16).await;
