@@ -142,10 +142,11 @@ impl Group<'_> {
             && others.copied().all(|voter| self.is_intact(voter))
     }
 
-    /// Whether a voter has no damage, and leads or has caught up.
+    /// Whether a voter reports that it has no damage, and leads or has caught up. The lag alone does not show this: it
+    /// is still known for a moment after a node has stopped.
     fn is_intact(&self, voter: ReplicaId) -> bool {
         let mut replicas = self.nodes.iter().filter_map(|node| node.replica);
-        !replicas.any(|replica| replica.id == voter && replica.is_partly_damaged)
+        replicas.any(|replica| replica.id == voter && !replica.is_partly_damaged)
             && (self.status.replica == Some(voter) || self.has_caught_up(voter))
     }
 

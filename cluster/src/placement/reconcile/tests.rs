@@ -89,6 +89,8 @@ fn partly_damaged_replica_is_replaced_if_the_others_are_complete() {
         assert_eq!(reconcile(&status, &hub, &up), [], "the third node has not caught up");
     }
     status.lag[1].1 = Some(0);
+    assert_eq!(reconcile(&status, &hub, &up[..2]), [], "the third node has just stopped");
+    assert_eq!(reconcile(&status, &hub, &up[1..]), [], "the leader has not reported");
     damage(&mut up[0]);
     assert_eq!(reconcile(&status, &hub, &up), [], "the leader is damaged, too");
 }
