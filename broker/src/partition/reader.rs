@@ -5,7 +5,7 @@
 //! corrected. The search then finds one of several places: the event before it is older than the wanted time, so nothing is
 //! deleted early, and no consumer misses an event.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -157,7 +157,8 @@ impl EventReader {
     }
 
     /// Finds the first row for which `wanted` is true. Returns its first sequence number and its offset, or the end of
-    /// the log. Once `wanted` is true for a row, it must be true for all later rows.
+    /// the log. Once `wanted` is true for a row, it must be true for all later rows. Damaged rows cause an error only if
+    /// the result may be one of them.
     pub(super) fn find_row(
         &self,
         log: &EventLog,
@@ -166,8 +167,8 @@ impl EventReader {
         let mut low = log.first_sequence;
         let mut high = (log.next_sequence, log.next_offset);
         while low < high.0 {
-            let middle = low + (high.0 - low) / 2;
-            match self.row_at(log, middle)? {
+            let (middle, row) = self.probe_middle(log, low..high.0)?;
+            match row {
                 Some(row) if wanted(&row) => high = (row.first_sequence, row.first_offset),
                 // After a restore, the middle can be in a gap behind the row.
                 Some(row) => low = row.end().max(middle + 1),
@@ -176,6 +177,25 @@ impl EventReader {
             }
         }
         Ok(high)
+    }
+
+    /// Returns a sequence number near the middle of the range whose row can be read, and this row. It looks at growing
+    /// distances, because the damage may be one row or several files.
+    fn probe_middle(
+        &self,
+        log: &EventLog,
+        range: Range<u64>,
+    ) -> Result<(u64, Option<RowHeader>), StorageError> {
+        let middle = range.start + (range.end - range.start) / 2;
+        let damage = match self.row_at(log, middle) {
+            Err(damage @ StorageError::Damaged(_)) => damage,
+            row => return Ok((middle, row?)),
+        };
+        let distances = (0..=(range.end - range.start).ilog2()).map(|power| 1 << power);
+        let around = |distance| [middle.saturating_add(distance), middle.saturating_sub(distance)];
+        let places = distances.flat_map(around).map(|it| it.clamp(range.start, range.end - 1));
+        let mut readable = places.filter_map(|place| Some((place, self.row_at(log, place).ok()?)));
+        readable.next().ok_or(damage)
     }
 
     fn first_event(

@@ -16,10 +16,16 @@ pub fn trim_command(
 ) -> Result<Option<Command>, StorageError> {
     let log = reader.bounds();
     let cutoff = retention.cutoff(&log, now);
-    let (sequence, offset) = reader.find_row(&log, |row| {
-        cutoff
-            .keeps(EventRange { first_offset: row.first_offset, last_enqueued: row.last_enqueued })
-    })?;
+    let keeps =
+        |first_offset, last_enqueued| cutoff.keeps(EventRange { first_offset, last_enqueued });
+    let found = reader.find_row(&log, |row| keeps(row.first_offset, row.last_enqueued));
+    let (sequence, offset) = match found {
+        // No later row tells the age of damaged rows at the end, but the counters do.
+        Err(StorageError::Damaged(_)) if !keeps(log.next_offset, log.last_enqueued) => {
+            (log.next_sequence, log.next_offset)
+        }
+        found => found?,
+    };
     Ok(trim(reader, &log, sequence, offset))
 }
 

@@ -1,5 +1,6 @@
 use std::sync::Arc;
 
+use ironhub_domain::event::StartPosition;
 use ironhub_domain::partition::{Command, Retention, Stream, TrimMark};
 
 use super::*;
@@ -186,6 +187,35 @@ fn a_damaged_row_is_an_error_but_earlier_events_can_be_read() {
         store.write(&[Change::Put(Area::Events, key.clone(), row[..cut].to_vec())]).unwrap();
         assert_eq!(bodies(&rig.all())[..3], ["a", "b", "c"], "{cut}");
         assert!(rig.reader().read(3, usize::MAX, usize::MAX).is_err(), "{cut}");
+    }
+}
+
+#[test]
+fn damaged_rows_stop_only_the_searches_that_may_end_in_them() {
+    use ironhub_cluster::storage::{Area, Change};
+    const ROWS: u64 = 12;
+    for (first, last) in (0..ROWS).flat_map(|first| (first..ROWS).map(move |last| (first, last))) {
+        let mut rig = Rig::new();
+        for time in 0..ROWS {
+            rig.apply(&[batch("d", time, &["a"])]);
+        }
+        for row in first..=last {
+            let key = crate::partition::keys::event_row(PARTITION, Stream::BUILT_IN, row);
+            rig.store.write(&[Change::Put(Area::Events, key, Vec::new())]).unwrap();
+        }
+        for time in 0..=ROWS {
+            let retention = Retention { age_ms: 0, bytes_max: None };
+            let kept = trim_command(&rig.reader(), &retention, UnixMs(time)).map(|it| match it {
+                Some(Command::TrimEvents(mark)) => mark.sequence,
+                _ => 0,
+            });
+            let is_unknown = (first..=last + 1).contains(&time);
+            let expected = (!is_unknown || time == ROWS).then_some(time);
+            assert_eq!(kept.ok(), expected, "retention from {time}, damage {first} to {last}");
+            let position = StartPosition::EnqueuedTime { time: UnixMs(time), inclusive: true };
+            let start = rig.reader().resolve(position).ok();
+            assert_eq!(start, (!is_unknown).then_some(time), "{time}, damage {first} to {last}");
+        }
     }
 }
 
