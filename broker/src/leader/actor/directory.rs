@@ -1,7 +1,7 @@
 //! The active devices of a partition, in one term of its leader.
 
 use std::collections::{BinaryHeap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix::{Actor, Arbiter, ArbiterHandle};
@@ -141,20 +141,24 @@ impl Directory {
     pub(crate) async fn release(self: Arc<Self>, device: &DeviceId) {
         let (done, removed) = oneshot::channel::<()>();
         let (directory, id) = (self.clone(), device.clone());
-        let remove = move || {
-            directory.remove_unneeded(&id);
-            drop(done);
-        };
         match self.active.lock().slots.get(device) {
-            Some(slot) if !slot.is_needed() => slot.try_run(remove),
+            Some(slot) if !slot.is_needed() => {
+                let released = Arc::downgrade(slot);
+                slot.try_run(move || {
+                    directory.remove_unneeded(&id, &released);
+                    drop(done);
+                });
+            }
             _ => return,
         }
         let _ = removed.await;
     }
 
-    fn remove_unneeded(&self, device: &DeviceId) {
+    /// After an earlier release, the device may have a new actor, which must stay.
+    fn remove_unneeded(&self, device: &DeviceId, released: &Weak<Slot>) {
         let ActiveDevices { slots, removals } = &mut *self.active.lock();
-        if slots.get(device).is_some_and(|slot| !slot.is_needed() && !slot.was_abandoned()) {
+        let slot = slots.get(device).filter(|slot| Arc::as_ptr(slot) == released.as_ptr());
+        if slot.is_some_and(|slot| !slot.is_needed() && !slot.was_abandoned()) {
             slots.remove(device);
             *removals += 1;
         }
