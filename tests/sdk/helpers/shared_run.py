@@ -30,6 +30,17 @@ LONGEST = [
 ]
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """Prints the error of a failed test at once. A run that is stopped for its length never reaches its summary."""
+    report = yield
+    if report.failed and os.environ.get("IRONHUB_SDK_SHARED"):
+        error = [line[1:] for line in report.longreprtext.splitlines() if line.startswith("E ")]
+        terminal = item.config.pluginmanager.get_plugin("terminalreporter")
+        terminal.write_line("\n".join([f"{report.nodeid} failed in its {report.when}:", *error[:10]]))
+    return report
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session):
     shared = os.environ.get("IRONHUB_SDK_SHARED")
