@@ -36,7 +36,7 @@ def configured_count(hub, run):
 
 def desired(hub, targets):
     with ThreadPoolExecutor(8) as pool:
-        return [twin["properties"]["desired"] for twin in pool.map(hub.registry.twin, targets)]
+        return [twin["properties"]["desired"] for twin in pool.map(hub.registry.reuse_connections().twin, targets)]
 
 
 def test_configuration_continues_after_a_crash(new_hub):

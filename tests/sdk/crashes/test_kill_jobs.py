@@ -59,7 +59,7 @@ def test_job_continues_after_a_crash_and_updates_each_twin_once(new_hub):
         found = job(hub, job_id)["deviceJobStatistics"]
         assert (found["deviceCount"], found["succeededCount"]) == (DEVICES, DEVICES), found
         with ThreadPoolExecutor(8) as pool:
-            twins = list(pool.map(hub.registry.twin, targets))
+            twins = list(pool.map(hub.registry.reuse_connections().twin, targets))
         for twin in twins:
             desired = twin["properties"]["desired"]
             assert (desired["run"], desired["$version"], twin["tags"]["run"]) == (run, run + 2, run), twin
