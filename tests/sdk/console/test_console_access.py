@@ -163,6 +163,8 @@ def test_callback_of_another_sign_in_is_refused(hub, provider, new_person):
     person.fill("Name", "olga")
     person.press("Enter")
     person.sees("olga@example.net, owner")
+    # The page may still be loading its figures.
+    person.expected_failures = {401}
     person.click("Sign out")
     person.sees("Sign in to localhost", "h1")
     assert not [it for it in person.context.cookies() if "ironhub" in it["name"]]

@@ -108,3 +108,5 @@ def test_console_follows_the_nodes_until_the_hub_has_no_leader(hub, new_person):
         for each in (person, team):
             each.sees("You may stop any one node now.", "h1")
             expect(each.page.locator(".old")).to_have_count(0)
+        # Otherwise the page asks the local console after its end.
+        person.page.goto("about:blank")
