@@ -51,11 +51,10 @@ pub(crate) fn running_ms() -> u64 {
     machine::running().as_millis() as u64
 }
 
-/// Sleeps until the running time is a multiple of `period`. Periodic tasks of a thread then share their wakeups, if their
+/// Sleeps until the wall clock shows a multiple of `period`. Periodic tasks of a thread then share their wakeups, if their
 /// periods are multiples of 250 ms on the node's thread, and of 200 ms on the hub's thread.
 pub(crate) fn sleep_aligned(period: Duration) -> tokio::time::Sleep {
-    let passed = machine::running().as_nanos() % period.as_nanos();
-    tokio::time::sleep(period - Duration::from_nanos(passed as u64))
+    tokio::time::sleep(ironhub_cluster::partition::until_aligned(period))
 }
 
 /// The time for deleting data that is older than `age` milliseconds. It may be behind, but is never too early.

@@ -24,10 +24,13 @@ use super::replicas::placement;
 use crate::clock::{self, NodeClock};
 use crate::config::HubOptions;
 use crate::leader::system::stored_settings;
+use crate::links::Network as _;
 use crate::metrics;
 
 /// Interval in which the leader looks after the replicas, and in which the other nodes ask it for the state of the cluster.
 const ROUND: Duration = Duration::from_millis(500);
+/// After this many rounds without any change of the cluster's state, a node skips every second round.
+const QUIET_ROUNDS: u32 = 4;
 /// While no replica needs a change, the other nodes collect reports only this often.
 const SETTLED_REPORTS_EVERY: Duration = Duration::from_secs(2);
 /// Interval between attempts to reach the leader. It delays the readiness of the node.
@@ -157,7 +160,11 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
     let mut balancer = Balancer::default();
     let mut is_bridge = false;
     let mut next_reports = Instant::now();
+    let mut unchanged_rounds = 0_u32;
+    let mut system = cluster.replicas().watermarks().subscribe_system();
     loop {
+        system.mark_unchanged();
+        let known = cluster.status();
         is_bridge = update_bridge(&cluster, is_bridge).await;
         let leader = cluster.replicas().leader();
         if leader != Some(cluster.node()) {
@@ -169,12 +176,23 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
             None => None,
         };
         let is_waiting = current.is_none() || !cluster.hub().link_entry.is_open();
+        let is_unchanged = !is_waiting && is_settled(&known) && current.as_ref() == Some(&*known);
+        unchanged_rounds = if is_unchanged { unchanged_rounds.saturating_add(1) } else { 0 };
         let current = if current.is_some() { current } else { local_status(&cluster).await };
         if let Some(current) = current {
             cluster.set_status(current);
         }
         // Not aligned: after a slow round, the next reports must still show the leaders that the balancer has moved.
         tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
+        // What this node can see for itself is not delayed.
+        let neighbors = cluster.neighbors();
+        if unchanged_rounds >= QUIET_ROUNDS
+            && cluster.replicas().leader() == leader
+            && system.has_changed().is_ok_and(|has_changed| !has_changed)
+            && neighbors.others().iter().all(|node| neighbors.is_connected(*node))
+        {
+            tokio::time::sleep(ROUND).await;
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use ironhub_cluster::partition::until_aligned;
 use ironhub_proto as proto;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use tokio::net::{TcpStream, lookup_host};
@@ -58,7 +59,7 @@ impl Link {
     /// Sends full packets regularly. Returns the reason when the connection has broken, or the process of the peer hangs.
     pub(crate) async fn keep_testing(&self) -> String {
         loop {
-            sleep(FULL_PACKET_INTERVAL).await;
+            sleep(until_aligned(FULL_PACKET_INTERVAL)).await;
             match timeout(PING_TIME, self.send_full_packet()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(status)) => return cause(&status),

@@ -17,6 +17,7 @@ use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
 use super::pacing::Pacing;
 use super::snapshot::SnapshotOutput;
+use super::ticks;
 use super::transport::{Envelope, MessageKind, PeerMessage, Sender, Transport};
 use super::views::ViewReply;
 use super::workers::{FlushJob, SnapshotCommand};
@@ -119,9 +120,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             self.engine.set_gathering(self.pacing.keep_gathering(now));
             if now >= next_tick {
                 self.tick(&mut ticked_at);
-                // After a delay, the thread does not repeat the missed ticks, because they would cause several
-                // elections in a row.
-                next_tick = (next_tick + TICK).max(now + TICK / 2);
+                next_tick = ticks::schedule_next(next_tick, self.engine.has_sent_heartbeats());
             }
             let out = self.engine.poll()?;
             let applied = out.applied;

@@ -54,6 +54,7 @@ mod rollback;
 mod snapshot;
 mod stagnation;
 mod tail;
+mod ticks;
 mod transport;
 mod views;
 mod wakeup;
@@ -72,6 +73,7 @@ pub use output::{
 pub use poll_schedule::{PollSchedule, WorkTurn};
 pub use rollback::LogPosition;
 pub use snapshot::{SnapshotConfig, SnapshotOutput, Snapshots};
+pub use ticks::until_aligned;
 pub use transport::{
     Envelope, HubId, MessageKind, NoPeers, NodeReport, PeerMessage, Sender, Transport,
 };
