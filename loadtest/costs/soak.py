@@ -46,6 +46,8 @@ def run_load(hub: Hub, seconds: int) -> tuple[dict, list[float]]:
     scenario, report = hub.directory / "scenario.toml", hub.directory / "report.json"
     scenario.write_text(SCENARIO.format(seconds=seconds, rate=RATE))
     command = [LOADTEST, "run", scenario, f"--output={report}", f"--host={hub.addresses[0]}", f"--pid={hub.pids[0]}"]
+    # One thread cannot decode the events of both consumers on a slow machine.
+    command += ["--threads=2"]
     generator = subprocess.Popen([*command, *hub.access_options(registers_devices=True)], stdout=sys.stderr)
     disk = []
     while generator.poll() is None:

@@ -34,6 +34,10 @@ mod timer;
 mod tls;
 mod websocket;
 
+/// The AMQP library allocates for each field of an event. The allocator of the system then needs a seventh of the time.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 const EXAMPLES: &str = "\
 Examples:
   ironhub-loadtest run telemetry consumers --rate 2000 --data-dir /var/lib/ironhub --create --html run.html
