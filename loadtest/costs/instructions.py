@@ -1,0 +1,106 @@
+"""`scripts/costs instructions`: counts what reading, twins, cloud-to-device messages and direct methods cost a whole hub.
+
+Unlike `scripts/instructions`, it includes sockets and storage, and can compare programs of different commits.
+"""
+
+import argparse
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from functools import partial
+from pathlib import Path
+
+from servers import Hub, start
+from table import print_markdown, show
+
+# The most that a hub may need, as a multiple of the first one.
+RATIO_MAX = 1.1
+# A session costs more if its actor is on another worker. With many devices, that chance evens out.
+DEVICES = 50
+OPERATIONS = {"twin-read": 5000, "twin-reported": 2500, "twin-desired": 1000, "c2d": 1000, "methods": 1000}
+# Slow enough for a hub under valgrind.
+RATE = 200
+BACKLOG_EVENTS = 60_000
+READ_SECONDS = 15
+IDLE_SECONDS = 5
+
+
+class CountedHub(Hub):
+    """A hub under callgrind."""
+
+    def __init__(self, directory: Path, nodes: int, command: list[str]):
+        valgrind = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={directory}/counts"]
+        wrapper = directory / "ironhub"
+        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*valgrind, command[0]])} "$@"\n')
+        wrapper.chmod(0o755)
+        super().__init__(directory, nodes, [str(wrapper), *command[1:]])
+        self.idle_per_second = 0.0
+
+    def take_count(self) -> tuple[int, float]:
+        """Returns the instructions since the last call, and the time."""
+        subprocess.run(["callgrind_control", "--dump", str(self.pids[0])], capture_output=True, check=True)
+        total = 0
+        for dump in self.directory.glob("counts.*"):
+            total += int(re.search(r"^(?:totals|summary): (\d+)", dump.read_text(), re.MULTILINE)[1])
+            dump.unlink()
+        return total, time.monotonic()
+
+    def measure_idle(self) -> None:
+        time.sleep(IDLE_SECONDS)
+        _, started = self.take_count()
+        time.sleep(IDLE_SECONDS)
+        total, ended = self.take_count()
+        self.idle_per_second = total / (ended - started)
+
+    def count(self, *loads: dict, seconds: int = 120) -> tuple[float, int]:
+        """Returns the instructions of a run beyond those of an idle hub, and the operations of its last load."""
+        lines = ["warmup = 0", f"duration = {seconds}", "timeout = 60"]
+        for load in loads:
+            lines += ["[[load]]", *(f"{key} = {value!r}" for key, value in load.items())]
+        scenario = self.directory / "scenario.toml"
+        scenario.write_text("\n".join(lines))
+        _, started = self.take_count()
+        results = self.call(f"run {scenario} --create")["runs"][0]["loads"]
+        total, ended = self.take_count()
+        if errors := [load["errors"] for load in results if load["errors"]]:
+            sys.exit(f"{loads}: {errors}")
+        return total - self.idle_per_second * (ended - started), results[-1]["succeeded"]
+
+
+def count_all(hub: CountedHub) -> dict[str, float]:
+    """Returns the instructions for one operation of each kind. Differences of two runs leave out the logins."""
+    hub.measure_idle()
+    counts = {}
+    for scenario, operations in OPERATIONS.items():
+        load = {"scenario": scenario, "devices": DEVICES, "window": 1, "rate": RATE}
+        # The first run creates the devices and their actors.
+        _, short, long = (hub.count(load | {"count": count}) for count in (DEVICES, DEVICES, DEVICES + operations))
+        counts[scenario] = (long[0] - short[0]) / (long[1] - short[1])
+    telemetry, consumers = {"scenario": "telemetry", "protocol": "mqtt-tcp"}, {"scenario": "consumers"}
+    hub.count(telemetry | {"count": BACKLOG_EVENTS})
+    time.sleep(IDLE_SECONDS)
+    total, events = hub.count(consumers, seconds=READ_SECONDS)
+    counts["event of a backlog"] = total / events
+    telemetry |= {"rate": RATE // 2, "devices": DEVICES}
+    without, _ = hub.count(telemetry, seconds=READ_SECONDS)
+    total, events = hub.count(telemetry, consumers, seconds=READ_SECONDS)
+    counts["event of the tail"] = (total - without) / events
+    return counts
+
+
+def compare_instructions(_options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
+    if not shutil.which("valgrind"):
+        sys.exit("valgrind not found; run: sudo apt-get install valgrind")
+    counts = []
+    for name, command in hubs.items():
+        show(f"counting the instructions of {name}")
+        with start(partial(CountedHub, command=command), 1) as hub:
+            counts.append(count_all(hub))
+    first = counts[0]
+    lines = [[kind, *(f"{it[kind]:,.0f} = {it[kind] / first[kind]:.0%}" for it in counts)] for kind in first]
+    print_markdown(["instructions", *hubs], lines)
+    if higher := [kind for kind in first if any(it[kind] > RATIO_MAX * first[kind] for it in counts)]:
+        sys.exit(f"more than {RATIO_MAX:.0%} of the first hub: {', '.join(higher)}")
