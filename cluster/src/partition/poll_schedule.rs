@@ -2,7 +2,7 @@
 //!
 //! A wakeup costs more than a message. On a single node, a thread therefore wakes twice for each large batch: shortly before
 //! it, to read its sockets, and for the answers. In a cluster, a message may have to reach another node before its batch, so
-//! the threads poll once per [`POLL_INTERVAL`]. They also do so while other requests than telemetry are under way.
+//! the threads poll regularly. They also do so while other requests than telemetry are under way.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Thread};
@@ -14,6 +14,8 @@ use super::limits::BATCH_INTERVAL;
 
 /// Each step of a request through a thread can take this much longer. Half of it saved no CPU time.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// In a cluster, a message has up to five such steps. A longer sleep delayed it, and saved nothing.
+const CLUSTER_POLL_INTERVAL: Duration = Duration::from_micros(600);
 /// Long enough for the further steps of a request, and for the answer of a nearby device.
 const ALERT_TIME: Duration = Duration::from_millis(10);
 /// The threads wake this long before a batch, and [`READ_TIME`] earlier for each expected command.
@@ -39,6 +41,7 @@ pub struct PollSchedule {
 struct State {
     /// The time at which the threads must read for the next batch. `None` in a cluster.
     read_at: Option<Instant>,
+    has_peers: bool,
     alert_until: Option<Instant>,
     interruptions: u64,
     /// Not a condition variable, whose threads would compete for the lock when they wake.
@@ -74,8 +77,9 @@ impl PollSchedule {
                 self.state.lock().sleepers.retain(|sleeper| sleeper.id() != own.id());
             }
         } else if self.is_batching.load(Ordering::Relaxed) {
+            let interval = if state.has_peers { CLUSTER_POLL_INTERVAL } else { POLL_INTERVAL };
             drop(state);
-            thread::sleep(POLL_INTERVAL.saturating_sub(turn.started.elapsed()));
+            thread::sleep(interval.saturating_sub(turn.started.elapsed()));
         }
     }
 
@@ -94,7 +98,9 @@ impl PollSchedule {
             return;
         }
         let read_at = batch.filter(|_| !has_peers).and_then(ExpectedBatch::read_at);
-        self.state.lock().read_at = read_at;
+        let mut state = self.state.lock();
+        (state.read_at, state.has_peers) = (read_at, has_peers);
+        drop(state);
         if read_at.is_none() {
             self.interrupt();
         }
