@@ -34,7 +34,7 @@ mod timer;
 mod tls;
 mod websocket;
 
-/// The AMQP library allocates for each field of an event. The allocator of the system then needs a seventh of the time.
+/// The AMQP library allocates for each field of an event. With the system's allocator, this took a seventh of the CPU time.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -184,7 +184,7 @@ pub(super) async fn watch_cluster(cluster: Arc<Cluster>) {
         }
         // Not aligned: after a slow round, the next reports must still show the leaders that the balancer has moved.
         tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
-        // What this node can see for itself is not delayed.
+        // Skip a round only if the leader, the system partition and the connections are unchanged too.
         let neighbors = cluster.neighbors();
         if unchanged_rounds >= QUIET_ROUNDS
             && cluster.replicas().leader() == leader

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use super::limits::{HEARTBEAT_TICKS, TICK};
 
 const HEARTBEAT_INTERVAL: Duration = TICK.saturating_mul(HEARTBEAT_TICKS as u32);
-/// The most by which one heartbeat moves. Whatever the wall clock does, timeouts change by at most 4 %.
+/// Largest shift of one heartbeat. It is 4 % of the interval, so a jump of the wall clock hardly changes Raft's timeouts.
 const SHIFT_MAX: Duration = Duration::from_millis(8);
 
 /// Returns the time until the wall clock shows the next multiple of `period`.
