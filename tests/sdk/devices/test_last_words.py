@@ -1,7 +1,6 @@
 """Everything that a client sent before its connection ended is processed, even if the client does not wait for
 responses."""
 
-import array
 import asyncio
 import fcntl
 import json
@@ -25,22 +24,21 @@ from streams import abort
 COMMANDS = 16
 REPORTS = 20
 MESSAGES = 30
+# Asks for the bytes that the kernel has not sent. TIOCOUTQ includes those that the peer has not acknowledged.
+SIOCOUTQNSD = 0x894B
 
 
 async def close(writer, how):
-    """Closes a connection after everything was written: normally, or with a TCP reset."""
+    """Closes a connection after everything was sent: normally, or with a TCP reset."""
     await writer.drain()
     writer = getattr(writer, "writer", writer)
+    raw = writer.get_extra_info("socket")
+    # A reset discards the data that the kernel has not sent yet. A normal close also resets if a response arrives.
+    queue = termios.TIOCOUTQ if how == "reset" else SIOCOUTQNSD
+    while struct.unpack("i", fcntl.ioctl(raw, queue, bytes(4)))[0]:
+        await asyncio.sleep(0.001)
     if how == "reset":
-        # The socket object of asyncio has no methods to close it.
-        raw = socket.socket(fileno=writer.get_extra_info("socket").fileno())
-        # A reset discards the data that the kernel has not sent yet, so wait until everything is sent.
-        unsent = array.array("i", [1])
-        while unsent[0]:
-            await asyncio.sleep(0.001)
-            fcntl.ioctl(raw, termios.TIOCOUTQ, unsent)
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        raw.detach()
         abort(writer)
     else:
         writer.close()
