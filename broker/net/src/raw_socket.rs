@@ -34,11 +34,21 @@ impl RawSocket {
 
     /// Returns whether the peer's system has acknowledged all written data. Always true for streams without a socket.
     pub fn has_arrived(self) -> bool {
-        let Some(socket) = self.0 else { return true };
-        let mut waiting: libc::c_int = 0;
-        // SAFETY: SIOCOUTQ writes one int, for which there is room. It fails if the number is not a socket.
-        let asked = unsafe { libc::ioctl(socket, libc::TIOCOUTQ, &raw mut waiting) };
-        asked == 0 && waiting == 0
+        self.queued_bytes(libc::TIOCOUTQ) == Some(0)
+    }
+
+    /// Returns whether the system has input that was not read yet. A read can be pending nevertheless, because the
+    /// runtime learns of input only when it polls its sockets.
+    pub fn has_unread_input(self) -> bool {
+        self.queued_bytes(libc::FIONREAD).is_some_and(|bytes| bytes > 0)
+    }
+
+    /// The length of a queue of the socket. Zero without a socket, and `None` if the number is not a socket.
+    fn queued_bytes(self, queue: libc::Ioctl) -> Option<libc::c_int> {
+        let Some(socket) = self.0 else { return Some(0) };
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: the requests for both queues write one int, for which there is room.
+        (unsafe { libc::ioctl(socket, queue, &raw mut bytes) } == 0).then_some(bytes)
     }
 
     /// Limits the unsent data that the system keeps for the connection. By default it can be some MB, which count

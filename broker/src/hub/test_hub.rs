@@ -2,6 +2,7 @@
 
 mod client;
 pub mod cluster;
+mod late_input;
 mod network;
 
 use std::sync::{Arc, LazyLock};
@@ -38,6 +39,7 @@ use ironhub_api::session::SessionStart;
 use ironhub_api::views::Credentials;
 
 pub use client::{C2D, Client, DESIRED, METHODS, Sink};
+pub use late_input::LateInput;
 
 pub const HOST: &str = "hub1.example.test";
 pub const KEY: &str = "a2tra2tra2tra2tra2tra2tra2tra2tra2tra2tra2s=";

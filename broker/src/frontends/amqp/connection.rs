@@ -32,7 +32,7 @@ use super::tokens::Revocations;
 use super::{AMQPS_PORT, AmqpContext, OPEN_TIME_FACTOR, address, eventhub, millis};
 use crate::clock;
 use crate::device_log::{Cause, Event, Report};
-use crate::net::{Login, Peer, RawSocket, budget, turns};
+use crate::net::{Login, Peer, budget, turns};
 use crate::router::request::{CloseReason, Credentials};
 
 /// Maximum sleep, because the AMQP engine may return "never" as its deadline.
@@ -50,7 +50,6 @@ pub(super) struct ClientConnection<S> {
     pub(super) context: Arc<AmqpContext>,
     /// The client certificate of the TLS handshake.
     pub(super) certificate: Option<Arc<PeerCertificate>>,
-    raw_socket: RawSocket,
     pub(super) login: Login,
     pub(super) grants: Grants,
     pub(super) token_validator: TokenValidator,
@@ -92,7 +91,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         peer.login.allow(context.options.handshake_timeout * (OPEN_TIME_FACTOR + 1));
         let router = &context.options.router;
         let settings = router.live_settings().load();
-        let devices = Devices::new(router.clone(), peer.client(), settings.fault_injection);
+        let devices = Devices::new(router.clone(), &peer, settings.fault_injection);
         let mut connection = Connection::new(context.connection.clone(), 0);
         connection.set_budget(budget::ANONYMOUS_BYTES, 0);
         let device_grace_ms = settings.amqp_sas_grace_seconds.saturating_mul(1000);
@@ -100,7 +99,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             socket: Socket::new(stream),
             connection,
             certificate: peer.certificate,
-            raw_socket: peer.raw_socket,
             login: peer.login,
             grants: Grants::new(millis(context.options.token_grace), device_grace_ms),
             token_validator: TokenValidator::new(router.clone(), devices.wake_queue().clone()),
@@ -221,7 +219,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     fn work(&mut self) {
         // Before any input is processed, because it may end the connection.
         let flushed = self.connection.output().is_empty() && self.socket.is_flushed();
-        self.devices.confirm_desired(flushed, self.raw_socket);
+        self.devices.confirm_desired(flushed);
         let now = self.now();
         let may_read = self.check_facts();
         while may_read && let Some(event) = self.connection.poll(&mut self.socket.input, now) {

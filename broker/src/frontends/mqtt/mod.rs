@@ -27,6 +27,8 @@ mod reports;
 mod requests;
 mod session;
 mod subscriptions;
+#[cfg(test)]
+mod tests;
 mod write_buffer;
 
 use std::sync::Arc;

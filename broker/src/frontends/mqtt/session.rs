@@ -234,7 +234,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
                 }
                 Poll::Pending => {
                     if let Some(closing) = &mut self.closing {
-                        closing.reads &= closing.is_client_gone;
+                        closing.reads &= closing.is_client_gone || self.socket.has_unread_input();
                     }
                     return Ok(());
                 }

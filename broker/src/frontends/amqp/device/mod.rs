@@ -33,7 +33,7 @@ use tokio::time::Instant;
 use super::link_map::LinkMap;
 use crate::device_log::{self, Client, Event, Report, close_cause};
 use crate::frontends::amqp::reports::report_close;
-use crate::net::{DeliveryTracker, RawSocket};
+use crate::net::{DeliveryTracker, Peer, RawSocket};
 use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
 use address::Node;
@@ -57,6 +57,7 @@ const DEVICE_BYTES: usize = 2 * 1024;
 pub(super) struct Devices {
     router: Router,
     pub(super) client: Client,
+    socket: RawSocket,
     wake_queue: Arc<WakeQueue>,
     /// The index is the number of the identity's [`DeviceInbox`].
     devices: Vec<Option<Box<Device>>>,
@@ -80,10 +81,11 @@ pub(super) struct Devices {
 
 impl Devices {
     /// `fault_injection` allows devices to request faults.
-    pub(super) fn new(router: Router, client: Client, fault_injection: bool) -> Self {
+    pub(super) fn new(router: Router, peer: &Peer, fault_injection: bool) -> Self {
         Self {
             router,
-            client,
+            client: peer.client(),
+            socket: peer.raw_socket,
             wake_queue: Arc::default(),
             devices: Vec::new(),
             links: LinkMap::default(),
@@ -146,8 +148,8 @@ impl Devices {
 
     /// Reports to the device actors which desired properties have reached the client. Pre-settled messages are not
     /// acknowledged, so this depends on the state of the socket.
-    pub(super) fn confirm_desired(&mut self, flushed: bool, socket: RawSocket) {
-        if self.desired.take_delivered(flushed, socket, Instant::now()).is_some() {
+    pub(super) fn confirm_desired(&mut self, flushed: bool) {
+        if self.desired.take_delivered(flushed, self.socket, Instant::now()).is_some() {
             self.devices.iter_mut().flatten().for_each(|device| device.confirm_desired());
         }
     }
@@ -330,7 +332,10 @@ impl Devices {
         match result.removal {
             None => {}
             Some(RemovalReason::Refused) => self.remove(number, None, connection),
-            Some(RemovalReason::Closed(reason)) if self.reading && device.must_read_on(reason) => {
+            Some(RemovalReason::Closed(reason))
+                if (self.reading || self.socket.has_unread_input())
+                    && device.must_read_on(reason) =>
+            {
                 self.timers.push((now, number));
             }
             Some(RemovalReason::Closed(reason)) => {

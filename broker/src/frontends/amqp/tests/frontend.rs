@@ -77,9 +77,13 @@ impl Frontend {
 
     /// The same for a client with a certificate.
     pub fn stream_of(&self, capacity: usize, certificate: Option<PeerCertificate>) -> DuplexStream {
-        let (ours, theirs) = tokio::io::duplex(capacity);
         let addr = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        let peer = Peer { certificate: certificate.map(Arc::new), ..addr.into() };
+        self.accept(capacity, Peer { certificate: certificate.map(Arc::new), ..addr.into() })
+    }
+
+    /// The same for any client.
+    pub fn accept(&self, capacity: usize, peer: Peer) -> DuplexStream {
+        let (ours, theirs) = tokio::io::duplex(capacity);
         tokio::task::spawn_local(serve(theirs, peer, self.context.clone()));
         ours
     }

@@ -1,13 +1,14 @@
 //! Permissions of device links, and reasons to detach them (device-protocols.md 3.4, 3.5, 3.12).
 
 use ironhub_domain::device::DeviceStatus;
+use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::performative::{End, Performative};
 use ironhub_wire::amqp::{Attach, Map, Role, Value};
 
 use super::{EVENTS, disable, id, modes, update};
-use crate::frontends::amqp::tests::client::CHANNEL;
+use crate::frontends::amqp::tests::client::{CHANNEL, Client};
 use crate::frontends::amqp::tests::frontend::Frontend;
-use crate::hub::test_hub::{HOST, OTHER_KEY, run};
+use crate::hub::test_hub::{HOST, LateInput, OTHER_KEY, run};
 use crate::router::request::CloseReason;
 
 /// Returns the result of attaching a link, for a client with the tokens of `dev1` and its module `mod1`.
@@ -151,6 +152,20 @@ fn a_newer_connection_replaces_the_session() {
         shared.next_disposition().await;
         newest.transfer(2, b"").await;
         newest.next_disposition().await;
+    });
+}
+
+#[test]
+fn a_takeover_waits_for_input_that_the_runtime_has_not_noticed() {
+    Frontend::run(async |amqp| {
+        let mut late = LateInput::new().await;
+        let mut older = Client::new(amqp.accept(4096, late.peer()));
+        older.open().await;
+        older.open_cbs().await;
+        assert_eq!(older.put_own("devices/dev1").await, 200);
+        older.attached(2, Role::Sender, EVENTS).await;
+        let message = MessageBuilder::default().data(b"last").finish();
+        late.check_takeover(&amqp.hub, &id("dev1"), older.transfer(2, &message)).await;
     });
 }
 
