@@ -7,6 +7,7 @@ import argparse
 import re
 import shlex
 import shutil
+import statistics
 import subprocess
 import sys
 import time
@@ -26,6 +27,13 @@ RATE = 200
 BACKLOG_EVENTS = 60_000
 READ_SECONDS = 15
 IDLE_SECONDS = 5
+# The tail is a difference of two runs. Several receivers of each partition make it large against their variation.
+TAIL_RECEIVERS = 5
+# So slow that events rarely share a batch, whatever the speed of the machine.
+TAIL_RATE = 50
+# The hub scans its files every 30 s, so each run has one scan.
+TAIL_SECONDS = 30
+TAIL_RUNS = 3
 
 
 class CountedHub(Hub):
@@ -84,11 +92,20 @@ def count_all(hub: CountedHub) -> dict[str, float]:
     time.sleep(IDLE_SECONDS)
     total, events = hub.count(consumers, seconds=READ_SECONDS)
     counts["event of a backlog"] = total / events
-    telemetry |= {"rate": RATE // 2, "devices": DEVICES}
-    without, _ = hub.count(telemetry, seconds=READ_SECONDS)
-    total, events = hub.count(telemetry, consumers, seconds=READ_SECONDS)
-    counts["event of the tail"] = (total - without) / events
+    counts["event of the tail"] = count_tail(hub, telemetry, consumers)
     return counts
+
+
+def count_tail(hub: CountedHub, telemetry: dict, consumers: dict) -> float:
+    """Returns the median of what consumers add to a run with telemetry, for each event that they receive."""
+    telemetry = telemetry | {"rate": TAIL_RATE, "devices": DEVICES}
+    counts = []
+    for _ in range(TAIL_RUNS):
+        without, _ = hub.count(telemetry, seconds=TAIL_SECONDS)
+        total, events = hub.count(telemetry, consumers | {"devices": TAIL_RECEIVERS}, seconds=TAIL_SECONDS)
+        counts.append((total - without) / events)
+    print("runs for an event of the tail:", *(f"{count:,.0f}" for count in counts), file=sys.stderr)
+    return statistics.median(counts)
 
 
 def compare_instructions(_options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
