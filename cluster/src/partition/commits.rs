@@ -2,6 +2,11 @@
 //!
 //! Raft would send an empty append, which each follower answers. For a quiet partition, that doubles the messages. So the
 //! leader sends only the commit index, if possible in an envelope that goes to the follower's node anyway.
+//!
+//! A busy node also holds commits back for a moment. A follower then applies several entries of a group in one round, which
+//! costs little more than a round with one entry. No acknowledgement waits for this.
+
+use std::sync::atomic::Ordering;
 
 use ironhub_proto as proto;
 use prost::Message as _;
@@ -20,9 +25,14 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.announce_commits_to(|_| true);
     }
 
+    /// Sets whether appends and their envelopes omit new commit indexes. Heartbeats and announcements always have them.
+    pub fn hold_commits(&mut self, holds: bool) {
+        self.shared.holds_commits.store(holds, Ordering::Relaxed);
+    }
+
     /// Adds commit indexes for the nodes that get appends or responses from this poll.
     pub(super) fn attach_commits(&mut self) {
-        if self.unannounced.is_empty() {
+        if self.unannounced.is_empty() || self.shared.holds_commits.load(Ordering::Relaxed) {
             return;
         }
         let mut nodes = Vec::new();
@@ -84,6 +94,17 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let payload = commit.encode_to_vec().into();
             let message = PeerMessage { group: self.id, kind: MessageKind::Commit, payload };
             out.messages.push((ReplicaId(replica).node(), message));
+        }
+    }
+
+    /// Removes a new commit index from an append, unless the group announces its commits at once.
+    pub(super) fn hold_commit(&self, message: &mut Message) {
+        if !message.entries.is_empty()
+            && self.shared.holds_commits.load(Ordering::Relaxed)
+            && !self.raft.raft.should_bcast_commit()
+        {
+            let announced = self.announced.get(&message.to).copied().unwrap_or(0);
+            message.commit = message.commit.min(announced);
         }
     }
 

@@ -116,6 +116,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             if self.pacing.take_announcement(now) {
                 self.engine.announce_commits();
             }
+            self.engine.hold_commits(self.pacing.holds_commits(now));
             self.take_proposals(now, joins);
             self.engine.set_gathering(self.pacing.keep_gathering(now));
             if now >= next_tick {

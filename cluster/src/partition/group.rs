@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use raft::eraftpb::ConfChangeV2;
@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) read_budget: ReadBudget,
     /// The share of each group in [`TAILS_KEPT_BYTES`](super::limits::TAILS_KEPT_BYTES).
     pub(crate) tail_kept_bytes: AtomicUsize,
+    /// See [`Engine::hold_commits`](super::Engine::hold_commits).
+    pub(crate) holds_commits: AtomicBool,
 }
 
 /// The proposer of a membership change, and the position of the change in the log.

@@ -20,7 +20,9 @@ pub const JOIN_TIME: Duration = Duration::from_micros(1_900);
 pub const GATHER_TIME: Duration = SYNC_INTERVAL;
 /// Bytes of waiting commands that start a batch at once. Otherwise the window of a client would limit its rate.
 pub const BATCH_BYTES_FULL: usize = 64 << 10;
-/// Longest time until a leader tells its followers of a commit, unless an append does. Only consumers on other nodes wait for it.
+/// Time for which a busy node tells its followers of no commit. Only readers on other nodes wait for it.
+pub const COMMIT_HOLD: Duration = Duration::from_millis(18);
+/// Longest further time until a leader tells its followers of a commit, unless an append does.
 pub const COMMIT_DELAY: Duration = Duration::from_millis(10);
 /// Ticks between two heartbeats of a leader.
 pub const HEARTBEAT_TICKS: usize = 4;

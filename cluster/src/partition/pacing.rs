@@ -9,7 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::limits::{BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY, GATHER_TIME, JOIN_TIME};
+use super::limits::{
+    BATCH_BURST, BATCH_INTERVAL, COMMIT_DELAY, COMMIT_HOLD, GATHER_TIME, JOIN_TIME,
+};
 use super::poll_schedule::ExpectedBatch;
 use crate::machine::NodeId;
 
@@ -35,12 +37,15 @@ pub(super) struct Pacing {
     was_shared: bool,
     is_holding: bool,
     announce_at: Option<Instant>,
+    holds_commits_until: Instant,
     /// From this time on, the budget has a batch. Each further [`BATCH_INTERVAL`] adds another one.
     next_batch: Instant,
     single_batches: u32,
     suspended_until: Instant,
     /// The number of commands in the last batch, or 0 if one was urgent.
     waiting_commands: usize,
+    /// The same for the batch before it, unless the last one was urgent.
+    earlier_commands: usize,
     /// See [`Pacing::may_wait`].
     may_wait: bool,
     /// The last arrival of entries that may wait, for each node that has sent some recently.
@@ -59,10 +64,12 @@ impl Pacing {
             was_shared: false,
             is_holding: false,
             announce_at: None,
+            holds_commits_until: now,
             next_batch: now,
             single_batches: 0,
             suspended_until: now,
             waiting_commands: 0,
+            earlier_commands: 0,
             may_wait: false,
             arrivals: BTreeMap::new(),
             is_unwritten: false,
@@ -75,9 +82,10 @@ impl Pacing {
         self.next_batch
     }
 
-    /// The next batch, if many commands wait for each one.
+    /// The next batch, if many commands wait for each one. A single small batch can be chance.
     pub(super) fn expected_batch(&self, now: Instant) -> Option<ExpectedBatch> {
-        let batch = ExpectedBatch { start: self.next_batch, commands: self.waiting_commands };
+        let commands = self.waiting_commands.max(self.earlier_commands);
+        let batch = ExpectedBatch { start: self.next_batch, commands };
         (batch.commands >= LARGE_BATCH_COMMANDS && now < batch.start).then_some(batch)
     }
 
@@ -120,7 +128,8 @@ impl Pacing {
     pub(super) fn on_batch(&mut self, now: Instant, commands: usize, is_urgent: bool) {
         self.is_unwritten |= commands > 0;
         let has_waited = now < self.next_batch + WAKEUP_TIME;
-        self.waiting_commands = if is_urgent { 0 } else { commands };
+        (self.earlier_commands, self.waiting_commands) =
+            if is_urgent { (0, 0) } else { (self.waiting_commands, commands) };
         if commands > 1 {
             (self.single_batches, self.suspended_until) = (0, now);
         } else if commands == 1 && has_waited && !is_urgent {
@@ -182,9 +191,18 @@ impl Pacing {
         is_due
     }
 
-    /// Sets whether followers lack commit indexes.
+    /// Whether followers should learn of no new commits for now.
+    pub(super) fn holds_commits(&self, now: Instant) -> bool {
+        now < self.holds_commits_until
+    }
+
+    /// Sets whether followers lack commit indexes. When they have all, a node without budget begins to hold the next ones.
     pub(super) fn set_unannounced(&mut self, now: Instant, has_unannounced: bool) {
-        self.announce_at = has_unannounced.then(|| self.announce_at.unwrap_or(now + COMMIT_DELAY));
+        if !has_unannounced && now < self.next_batch && !self.holds_commits(now) {
+            self.holds_commits_until = now + COMMIT_HOLD;
+        }
+        let due = now.max(self.holds_commits_until) + COMMIT_DELAY;
+        self.announce_at = has_unannounced.then(|| self.announce_at.unwrap_or(due));
     }
 
     /// The time at which followers must be told of the commits.
@@ -370,6 +388,37 @@ mod tests {
             assert_eq!(pacing.take_release(start + INTERVAL), holds);
             assert_eq!(pacing.next_release(), None);
         }
+    }
+
+    #[test]
+    fn large_batches_are_expected_until_two_are_small_or_one_is_urgent() {
+        let (mut pacing, now) = idle();
+        (0..BATCH_BURST).for_each(|_| pacing.on_batch(now, 7, false));
+        let batches = [(2, false), (2, false), (7, false), (7, true), (2, false)];
+        let expected = batches.map(|(commands, is_urgent)| {
+            pacing.on_batch(now, commands, is_urgent);
+            pacing.expected_batch(now).map(|batch| batch.commands)
+        });
+        assert_eq!(expected, [Some(7), None, Some(7), None, None]);
+    }
+
+    #[test]
+    fn only_a_node_without_budget_holds_commits_and_only_for_a_while() {
+        let (mut pacing, start) = idle();
+        pacing.on_batch(start, 2, false);
+        pacing.set_unannounced(start, false);
+        assert!(!pacing.holds_commits(start));
+        (0..BATCH_BURST).for_each(|_| pacing.on_batch(start, 2, false));
+        pacing.set_unannounced(start, false);
+        pacing.set_unannounced(start + MICROSECOND, false);
+        pacing.set_unannounced(start + MICROSECOND, true);
+        let end = start + COMMIT_HOLD;
+        assert!(pacing.holds_commits(end - MICROSECOND) && !pacing.holds_commits(end));
+        assert_eq!(pacing.next_announcement(), Some(end + COMMIT_DELAY));
+        // The next hold begins only when the followers know all commits.
+        (0..BATCH_BURST).for_each(|_| pacing.on_batch(end, 2, false));
+        pacing.set_unannounced(end, true);
+        assert!(!pacing.holds_commits(end));
     }
 
     #[test]

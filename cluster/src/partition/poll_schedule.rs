@@ -1,8 +1,9 @@
 //! Lets the threads that propose commands sleep while these would only wait for the next batch.
 //!
 //! A wakeup costs more than a message. On a single node, a thread therefore wakes twice for each large batch: shortly before
-//! it, to read its sockets, and for the answers. In a cluster, a message may have to reach another node before its batch, so
-//! the threads poll regularly. They also do so while other requests than telemetry are under way.
+//! it, to read its sockets, and for the answers. In a cluster, a message may have to reach another node before its batch,
+//! and its answer must return. So the threads sleep only while a batch is replicated, and poll regularly from its answers to
+//! the next one. They also poll regularly while other requests than telemetry are under way.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Thread};
@@ -14,7 +15,7 @@ use super::limits::BATCH_INTERVAL;
 
 /// Each step of a request through a thread can take this much longer. Half of it saved no CPU time.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// In a cluster, a message has up to five such steps. A longer sleep delayed it, and saved nothing.
+/// In a cluster, a message has up to five such steps. With 1 ms, it saves 4 % of the CPU time, and takes 1 ms longer.
 const CLUSTER_POLL_INTERVAL: Duration = Duration::from_micros(600);
 /// Long enough for the further steps of a request, and for the answer of a nearby device.
 const ALERT_TIME: Duration = Duration::from_millis(10);
@@ -39,7 +40,7 @@ pub struct PollSchedule {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The time at which the threads must read for the next batch. `None` in a cluster.
+    /// The time at which the threads must read for the next batch. `None` if they poll regularly.
     read_at: Option<Instant>,
     has_peers: bool,
     alert_until: Option<Instant>,
@@ -97,7 +98,9 @@ impl PollSchedule {
         if !was_batching && batch.is_none() {
             return;
         }
-        let read_at = batch.filter(|_| !has_peers).and_then(ExpectedBatch::read_at);
+        // The leader of a message reads it with its next poll.
+        let forward_time = if has_peers { CLUSTER_POLL_INTERVAL } else { Duration::ZERO };
+        let read_at = batch.and_then(|batch| batch.read_at()?.checked_sub(forward_time));
         let mut state = self.state.lock();
         (state.read_at, state.has_peers) = (read_at, has_peers);
         drop(state);
@@ -109,6 +112,10 @@ impl PollSchedule {
     /// Notes that the threads have answers.
     pub(super) fn on_answers(&self) {
         if self.is_batching.load(Ordering::Relaxed) {
+            let mut state = self.state.lock();
+            // The answers of other nodes arrive at about the same time, and only a poll notices them.
+            state.read_at = state.read_at.filter(|_| !state.has_peers);
+            drop(state);
             self.interrupt();
         }
     }
@@ -135,7 +142,11 @@ impl State {
     /// The time until which a thread may sleep whose turn has started at `started`.
     fn next_read(&self, started: Instant) -> Option<Instant> {
         let read_at = self.read_at.filter(|_| self.alert_until < Some(started))?;
-        Some(if started < read_at { read_at } else { read_at + BATCH_INTERVAL })
+        if started < read_at {
+            Some(read_at)
+        } else {
+            (!self.has_peers).then(|| read_at + BATCH_INTERVAL)
+        }
     }
 }
 
@@ -163,7 +174,20 @@ mod tests {
     }
 
     #[test]
-    fn threads_keep_polling_in_a_cluster_for_huge_batches_and_after_other_requests() {
+    fn in_a_cluster_a_thread_sleeps_until_the_answers_or_in_time_to_forward() {
+        let now = Instant::now();
+        let start = now + BATCH_INTERVAL;
+        let schedule = expecting(start, true);
+        let read_at = start - Duration::from_micros(950);
+        assert_eq!(schedule.state.lock().next_read(now), Some(read_at));
+        assert_eq!(schedule.state.lock().next_read(read_at), None);
+        schedule.on_answers();
+        assert!(schedule.start_turn().is_some());
+        assert_eq!(schedule.state.lock().next_read(now), None);
+    }
+
+    #[test]
+    fn threads_keep_polling_for_huge_batches_and_after_other_requests() {
         let now = Instant::now();
         let start = now + HOUR;
         let huge = PollSchedule::default();
@@ -171,7 +195,7 @@ mod tests {
         let alerted = expecting(start, false);
         alerted.alert();
         assert!(alerted.state.lock().next_read(now + HOUR / 2).is_some());
-        for schedule in [expecting(start, true), huge, alerted] {
+        for schedule in [huge, alerted] {
             assert!(schedule.start_turn().is_some());
             assert_eq!(schedule.state.lock().next_read(now), None);
         }
@@ -184,8 +208,8 @@ mod tests {
             [PollSchedule::on_answers, PollSchedule::alert, |schedule| {
                 schedule.expect(None, false)
             }];
-        for end in ends {
-            let schedule = expecting(Instant::now() + HOUR, false);
+        for (end, has_peers) in ends.into_iter().flat_map(|end| [(end, false), (end, true)]) {
+            let schedule = expecting(Instant::now() + HOUR, has_peers);
             let turn = schedule.start_turn().unwrap();
             thread::scope(|scope| {
                 scope.spawn(|| schedule.finish_turn(turn));

@@ -120,6 +120,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
 
     fn send(&mut self, mut messages: Vec<Message>, out: &mut Output<M::Outcome, P, D>) {
         for message in &mut messages {
+            self.hold_commit(message);
             if self.defects().has(Defect::CommitUnmatched)
                 && message.get_msg_type() == MessageType::MsgHeartbeat
             {

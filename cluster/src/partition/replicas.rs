@@ -79,6 +79,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             queued_bytes: Arc::default(),
             read_budget: Arc::new(AtomicU64::new(0)),
             tail_kept_bytes: Default::default(),
+            holds_commits: Default::default(),
         };
         let mut engine = Self::with_shared(shared);
         engine.peers = Peers::load(&*engine.shared.state).unwrap_or_else(|error| {

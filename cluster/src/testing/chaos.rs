@@ -56,6 +56,7 @@ pub fn run<W: Workload>(seed: u64, defects: Defects, workload: W) -> Result<Repo
         defects,
         flush_bytes: 8 << 10,
         log_bytes_kept: 4 << 10,
+        holds_commits: seed.is_multiple_of(2),
         ..SimOptions::default()
     };
     let sim = Sim::new(seed, options, workload)?;

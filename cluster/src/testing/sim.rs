@@ -43,6 +43,8 @@ pub struct SimOptions {
     pub log_bytes_kept: u64,
     /// Bytes of one message of a snapshot. The default is so small that every snapshot needs several messages.
     pub snapshot_bytes: usize,
+    /// All nodes are busy, so followers learn of commits only with each tick.
+    pub holds_commits: bool,
 }
 
 impl Default for SimOptions {
@@ -56,6 +58,7 @@ impl Default for SimOptions {
             flush_ticks: 80,
             log_bytes_kept: 64 << 10,
             snapshot_bytes: 2 << 10,
+            holds_commits: false,
         }
     }
 }
@@ -355,6 +358,7 @@ impl<W: Workload> Sim<W> {
                 self.nodes[node].store().maintain();
             }
             let Some(engine) = self.nodes[node].engine.as_mut() else { return Ok(()) };
+            engine.hold_commits(self.options.holds_commits);
             let out = engine.poll().map_err(|error| format!("node {}: {error}", id.0))?;
             let more = out.more;
             self.execute(node, out)?;

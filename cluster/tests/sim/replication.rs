@@ -1,5 +1,7 @@
 //! Acknowledged commands survive failures.
 
+use std::collections::BTreeSet;
+
 use crate::scenario::{
     GROUP, SECOND, acknowledge, await_agreement, cluster, followers, leader, until,
 };
@@ -58,6 +60,22 @@ fn commands_that_wait_for_the_disk_share_one_entry() {
     until(&mut sim, "all acknowledged", |sim| sim.acknowledged_commands(GROUP).len() == 100);
     let entries = sim.status(node, GROUP).unwrap().last_index - before;
     assert!(entries < 20, "{entries} entries for 100 commands");
+}
+
+#[test]
+fn followers_of_a_busy_node_apply_in_few_rounds() {
+    let [usual, held] = [false, true].map(|holds_commits| {
+        let mut sim = cluster(3, SimOptions { holds_commits, ..SimOptions::default() });
+        let follower = followers(&sim)[0];
+        let mut applied = BTreeSet::new();
+        for _ in 0..200 {
+            acknowledge(&mut sim, 1);
+            applied.insert(sim.status(follower, GROUP).unwrap().applied);
+        }
+        await_agreement(&mut sim);
+        applied.len()
+    });
+    assert!(2 * held < usual, "{held} rounds, and {usual} without holding");
 }
 
 #[test]
