@@ -29,7 +29,7 @@ READ_SECONDS = 15
 IDLE_SECONDS = 5
 # The tail is a difference of two runs. Several receivers of each partition make it large against their variation.
 TAIL_RECEIVERS = 5
-# So slow that events rarely share a batch, whatever the speed of the machine.
+# Messages per second. At this low rate, each event has its own batch, also on a slow machine.
 TAIL_RATE = 50
 # The hub scans its files every 30 s, so each run has one scan.
 TAIL_SECONDS = 30

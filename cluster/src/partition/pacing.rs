@@ -82,7 +82,7 @@ impl Pacing {
         self.next_batch
     }
 
-    /// The next batch, if many commands wait for each one. A single small batch can be chance.
+    /// The next batch, if many commands have waited for one of the last two. Their sizes vary at the same rate.
     pub(super) fn expected_batch(&self, now: Instant) -> Option<ExpectedBatch> {
         let commands = self.waiting_commands.max(self.earlier_commands);
         let batch = ExpectedBatch { start: self.next_batch, commands };
@@ -191,7 +191,7 @@ impl Pacing {
         is_due
     }
 
-    /// Whether followers should learn of no new commits for now.
+    /// Whether a hold of commits lasts at this time; see [`COMMIT_HOLD`].
     pub(super) fn holds_commits(&self, now: Instant) -> bool {
         now < self.holds_commits_until
     }
