@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import time
 
 import pytest
 import requests
@@ -28,6 +29,8 @@ DAMAGES = {
 }
 # Shorter than the pause between two background checks, which would also replace a copy.
 REPAIR_SECONDS = 20
+# A node learns the free space of the others from their reports, which it collects every 2 to 3 s.
+REPORT_SECONDS = 4
 names = itertools.count(1)
 
 
@@ -212,20 +215,26 @@ def test_download_fails_if_all_copies_are_damaged(cluster, files):
 
 
 @contextlib.contextmanager
-def fill(machine):
-    machine.disk.fill_to(ALMOST_FULL)
-    yield
-    machine.disk.empty()
+def fill(*machines):
+    """Fills the disks of these nodes for the duration of a block. After it, no node regards them as full any more."""
+    try:
+        for machine in machines:
+            machine.disk.fill_to(ALMOST_FULL)
+        yield
+    finally:
+        for machine in machines:
+            machine.disk.empty()
+        time.sleep(REPORT_SECONDS)
 
 
 @contextlib.contextmanager
-def protect(machine):
-    """Lets writes of files fail on a node that has room."""
-    run("mount", "--bind", "-o", "ro", machine.data / "blobs", machine.data / "blobs")
-    try:
+def protect(*machines):
+    """Lets writes of files fail on nodes that have room."""
+    with contextlib.ExitStack() as mounts:
+        for machine in machines:
+            run("mount", "--bind", "-o", "ro", machine.data / "blobs", machine.data / "blobs")
+            mounts.callback(run, "umount", "--lazy", machine.data / "blobs")
         yield
-    finally:
-        run("umount", "--lazy", machine.data / "blobs")
 
 
 @pytest.mark.parametrize("hinder", [fill, protect])
@@ -242,23 +251,10 @@ def test_upload_fails_if_only_one_node_can_store_it(cluster, files, hinder):
         assert sum(bool(files.find(machine, name)) for machine in cluster.machines) >= 2
         return False
 
-    first, second = cluster.others(cluster.machines[0])
-    with hinder(first), hinder(second):
+    with hinder(*cluster.others(cluster.machines[0])):
         until(is_refused, "a refused upload")
-    until_accepted(files)
-
-
-def until_accepted(files):
-    """Waits until the nodes have noticed that they have room again."""
-
-    def is_accepted():
-        try:
-            files.upload("probe")
-        except AzureError:
-            return False
-        return True
-
-    until(is_accepted, lambda: f"an upload\n{files.cluster.tail()}")
+    for machine in cluster.machines:
+        files.upload(f"later-through-{machine.number}", machine=machine)
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
