@@ -11,6 +11,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -22,6 +23,8 @@ RATIO_MAX = 1.1
 # A session costs more if its actor is on another worker. With many devices, that chance evens out.
 DEVICES = 50
 OPERATIONS = {"twin-read": 5000, "twin-reported": 2500, "twin-desired": 1000, "c2d": 1000, "methods": 1000}
+TELEMETRY = {"scenario": "telemetry", "protocol": "mqtt-tcp"}
+CONSUMERS = {"scenario": "consumers"}
 # Slow enough for a hub under valgrind.
 RATE = 200
 BACKLOG_EVENTS = 60_000
@@ -33,7 +36,8 @@ TAIL_RECEIVERS = 5
 TAIL_RATE = 50
 # The hub scans its files every 30 s, so each run has one scan.
 TAIL_SECONDS = 30
-TAIL_RUNS = 3
+# Operations share batches, so single counts vary by more than the limit.
+RUNS = 3
 
 
 class CountedHub(Hub):
@@ -79,33 +83,40 @@ class CountedHub(Hub):
 
 
 def count_all(hub: CountedHub) -> dict[str, float]:
-    """Returns the instructions for one operation of each kind. Differences of two runs leave out the logins."""
+    """Returns the instructions for one operation of each kind."""
     hub.measure_idle()
     counts = {}
+
+    def repeat(kind: str, count: Callable[[], float]) -> None:
+        runs = [count() for _ in range(RUNS)]
+        print(f"runs for {kind}:", *(f"{run:,.0f}" for run in runs), file=sys.stderr)
+        counts[kind] = statistics.median(runs)
+
     for scenario, operations in OPERATIONS.items():
         load = {"scenario": scenario, "devices": DEVICES, "window": 1, "rate": RATE}
-        # The first run creates the devices and their actors.
-        _, short, long = (hub.count(load | {"count": count}) for count in (DEVICES, DEVICES, DEVICES + operations))
-        counts[scenario] = (long[0] - short[0]) / (long[1] - short[1])
-    telemetry, consumers = {"scenario": "telemetry", "protocol": "mqtt-tcp"}, {"scenario": "consumers"}
-    hub.count(telemetry | {"count": BACKLOG_EVENTS})
+        # This run creates the devices and their actors.
+        hub.count(load | {"count": DEVICES})
+        repeat(scenario, partial(count_operation, hub, load, operations))
+    hub.count(TELEMETRY | {"count": BACKLOG_EVENTS})
     time.sleep(IDLE_SECONDS)
-    total, events = hub.count(consumers, seconds=READ_SECONDS)
+    total, events = hub.count(CONSUMERS, seconds=READ_SECONDS)
     counts["event of a backlog"] = total / events
-    counts["event of the tail"] = count_tail(hub, telemetry, consumers)
+    repeat("event of the tail", partial(count_tail, hub))
     return counts
 
 
-def count_tail(hub: CountedHub, telemetry: dict, consumers: dict) -> float:
-    """Returns the median of what consumers add to a run with telemetry, for each event that they receive."""
-    telemetry = telemetry | {"rate": TAIL_RATE, "devices": DEVICES}
-    counts = []
-    for _ in range(TAIL_RUNS):
-        without, _ = hub.count(telemetry, seconds=TAIL_SECONDS)
-        total, events = hub.count(telemetry, consumers | {"devices": TAIL_RECEIVERS}, seconds=TAIL_SECONDS)
-        counts.append((total - without) / events)
-    print("runs for an event of the tail:", *(f"{count:,.0f}" for count in counts), file=sys.stderr)
-    return statistics.median(counts)
+def count_operation(hub: CountedHub, load: dict, operations: int) -> float:
+    """Returns the instructions for one operation. The difference of two runs leaves out the logins."""
+    short, long = (hub.count(load | {"count": count}) for count in (DEVICES, DEVICES + operations))
+    return (long[0] - short[0]) / (long[1] - short[1])
+
+
+def count_tail(hub: CountedHub) -> float:
+    """Returns what consumers add to a run with telemetry, for each event that they receive."""
+    telemetry = TELEMETRY | {"rate": TAIL_RATE, "devices": DEVICES}
+    without, _ = hub.count(telemetry, seconds=TAIL_SECONDS)
+    total, events = hub.count(telemetry, CONSUMERS | {"devices": TAIL_RECEIVERS}, seconds=TAIL_SECONDS)
+    return (total - without) / events
 
 
 def compare_instructions(_options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
