@@ -21,7 +21,11 @@ def test_thief_gets_no_new_keys_and_cannot_join_again(hub):
     result = hub.at(2).run("key", "lock-out", "--keep", "1,2")
     assert result.returncode == 0 and "locked out all nodes except 1, 2" in result.stderr, result
     token, authority = read_secrets(first)
-    assert read_secrets(second) == [token, authority] and token != stolen[0] and stolen[1] not in authority
+    assert token != stolen[0] and stolen[1] not in authority
+    # The command waits until each node has the new keys. A follower drops the old authority a moment later.
+    second_token, second_authorities = read_secrets(second)
+    assert second_token == token and authority in second_authorities
+    until(lambda: read_secrets(second) == [token, authority], "the end of the old authority on node 2")
     assert not any((node.data / "join-token.old").read_text() for node in (first, second))
     hub.at(1).until_succeeds("key", "renew", "storage")
     assert read_secrets(thief) == stolen
