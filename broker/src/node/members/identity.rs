@@ -24,7 +24,7 @@ pub(crate) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
 const FORMAT: u32 = 5;
 
-/// Properties of a data directory. A copy is in the directory of the log, so that the loss of one file does no harm.
+/// Properties of a data directory. A copy is in the directory of the log, so that one lost or damaged file does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeFile {
     format: u32,
@@ -87,16 +87,44 @@ impl NodeFile {
 
     /// Returns nothing if the file and its copy are missing.
     fn read(config: &Config) -> anyhow::Result<Option<Self>> {
-        for path in Self::paths(&config.data_dir) {
-            let text = read_if_exists(&path)?;
-            if text.is_empty() {
+        let Some((path, node)) = Self::read_first_intact(&config.data_dir)? else {
+            return Ok(None);
+        };
+        node.check(config).with_context(|| path.display().to_string())?;
+        Ok(Some(node))
+    }
+
+    /// Reads the file, or its copy if the file is missing or damaged. Returns nothing if both are missing.
+    ///
+    /// Fails if the directory has another format, or if all that exist are damaged.
+    fn read_first_intact(dir: &Path) -> anyhow::Result<Option<(PathBuf, Self)>> {
+        #[derive(Deserialize)]
+        struct Header {
+            format: u32,
+        }
+        let mut damage = None;
+        for path in Self::paths(dir) {
+            let bytes = read_if_exists(&path)?;
+            if bytes.is_empty() {
                 continue;
             }
-            return Self::check(&text, config)
-                .map(Some)
-                .with_context(|| path.display().to_string());
+            let problem = match serde_json::from_slice(&bytes) {
+                Ok(Header { format: FORMAT }) => match serde_json::from_slice(&bytes) {
+                    Ok(node) => return Ok(Some((path, node))),
+                    Err(error) => anyhow::Error::new(error)
+                        .context(format!("{} is damaged; restore the file", path.display())),
+                },
+                Ok(Header { format }) => anyhow::bail!(
+                    "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use \
+                     the version that has created it, or choose an empty directory with --data-dir",
+                    dir.display()
+                ),
+                Err(error) => anyhow::Error::new(error)
+                    .context(format!("{} names no format; restore the file", path.display())),
+            };
+            damage.get_or_insert(problem);
         }
-        Ok(None)
+        damage.map_or(Ok(None), Err)
     }
 
     fn paths(dir: &Path) -> [PathBuf; 2] {
@@ -106,7 +134,7 @@ impl NodeFile {
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(self)?;
         for path in Self::paths(dir) {
-            if read_if_exists(&path)? != text {
+            if read_if_exists(&path)? != text.as_bytes() {
                 write_with_mode(&path, text.as_bytes(), 0o644)?;
             }
         }
@@ -191,38 +219,35 @@ impl NodeFile {
         }
     }
 
-    fn check(text: &str, config: &Config) -> anyhow::Result<Self> {
-        let node: Self =
-            serde_json::from_str(text).context("invalid node file in the data directory")?;
+    /// Refuses the data directory of another node or hub.
+    fn check(&self, config: &Config) -> anyhow::Result<()> {
         let asked = config.cluster.node_id;
-        if asked != node.node_id {
+        if asked != self.node_id {
             anyhow::ensure!(
-                node.restored_from.is_empty(),
+                self.restored_from.is_empty(),
                 "a restored data directory belongs to node 1, not to node {asked}. Restore the backup only on node 1, and \
                  start the other nodes with empty directories and --join"
             );
             anyhow::ensure!(
-                node.members.len() < 2,
+                self.members.len() < 2,
                 "the data directory belongs to node {}, not to node {asked}, and two nodes must not have the same data. Start this \
                  node with an empty directory and --join",
-                node.node_id
+                self.node_id
             );
             tracing::warn!(
                 asked = asked.0,
-                node = node.node_id.0,
+                node = self.node_id.0,
                 "--node-id ignored: the data directory has another id"
             );
         }
-        node.check_owner(config)?;
-        Ok(node)
+        self.check_owner(config)
     }
 
     /// Reads the file of a node that does not run.
     pub(crate) fn load(dir: &Path) -> anyhow::Result<Self> {
-        check_format(dir)?;
-        let path = dir.join(NODE_FILE);
-        let text = fs::read(&path).with_context(|| format!("reading {}", path.display()))?;
-        serde_json::from_slice(&text).with_context(|| path.display().to_string())
+        let (_, node) = Self::read_first_intact(dir)?
+            .with_context(|| format!("{} is missing", dir.join(NODE_FILE).display()))?;
+        Ok(node)
     }
 
     /// Gives the hub a new id. Nodes that still have the old one cannot connect to this node any more.
@@ -238,10 +263,14 @@ impl NodeFile {
         let stored = read_if_exists(&config.data_dir.join(JOIN_TOKEN))?;
         let configured = read_if_exists(file)?;
         // A node that belongs to a hub does not need the file any more.
-        if stored.is_empty() || configured.is_empty() || stored.trim() == configured.trim() {
+        if stored.is_empty()
+            || configured.is_empty()
+            || stored.trim_ascii() == configured.trim_ascii()
+        {
             return Ok(());
         }
         let connections = read_if_exists(&config.data_dir.join("hub.env"))?;
+        let connections = String::from_utf8_lossy(&connections);
         let hostname = config.hub.hostname();
         let is_renamed = hostname.is_some_and(|name| {
             !connections.is_empty()
@@ -300,27 +329,7 @@ impl NodeFile {
 
 /// Refuses a data directory of another format, before anything in it is changed.
 pub(crate) fn check_format(dir: &Path) -> anyhow::Result<()> {
-    #[derive(Deserialize)]
-    struct Header {
-        format: u32,
-    }
-    for path in NodeFile::paths(dir) {
-        let text = read_if_exists(&path)?;
-        if text.is_empty() {
-            continue;
-        }
-        let Header { format } = serde_json::from_str(&text)
-            .with_context(|| format!("{} names no format; restore the file", path.display()))?;
-        anyhow::ensure!(
-            format == FORMAT,
-            "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use the \
-             version that has created it, or choose an empty directory with --data-dir",
-            dir.display()
-        );
-        // The second file is only a copy.
-        break;
-    }
-    Ok(())
+    NodeFile::read_first_intact(dir).map(drop)
 }
 
 fn new_hub_id() -> String {
@@ -351,10 +360,10 @@ pub(crate) fn address(
     })
 }
 
-/// Returns an empty text if the file does not exist.
-fn read_if_exists(path: &Path) -> anyhow::Result<String> {
-    match fs::read_to_string(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+/// Returns no bytes if the file does not exist. A damaged file need not be text.
+fn read_if_exists(path: &Path) -> anyhow::Result<Vec<u8>> {
+    match fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
         other => other.with_context(|| format!("reading {}", path.display())),
     }
 }
@@ -443,6 +452,37 @@ mod tests {
             let stored = fs::read_to_string(path).unwrap();
             assert_eq!(serde_json::from_str::<NodeFile>(&stored).unwrap(), node);
         }
+        fs::remove_dir_all(dir).unwrap();
+    }
+
+    #[test]
+    fn one_damaged_node_file_is_replaced_from_the_other() {
+        let dir = std::env::temp_dir().join(format!("ironhub-damage-{}", std::process::id()));
+        fs::create_dir_all(dir.join("log")).unwrap();
+        let node = NodeFile::of_restored_hub(4, UnixMs(0));
+        node.write(&dir).unwrap();
+        let paths = NodeFile::paths(&dir);
+        let intact = fs::read(&paths[0]).unwrap();
+        let flip = |place: usize| {
+            let mut bytes = intact.clone();
+            bytes[place] ^= 0x80;
+            bytes
+        };
+        let damages = (0..intact.len()).map(flip).chain([intact[..intact.len() / 2].to_vec()]);
+        for damaged in damages {
+            for path in &paths {
+                fs::write(path, &damaged).unwrap();
+                let read = NodeFile::load(&dir).unwrap();
+                assert_eq!(read, node, "{}", String::from_utf8_lossy(&damaged));
+                read.write(&dir).unwrap();
+                assert_eq!(fs::read(path).unwrap(), intact);
+            }
+        }
+        for path in &paths {
+            fs::write(path, flip(0)).unwrap();
+        }
+        let error = NodeFile::load(&dir).unwrap_err().to_string();
+        assert!(error.contains("restore the file"), "{error}");
         fs::remove_dir_all(dir).unwrap();
     }
 
