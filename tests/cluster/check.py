@@ -23,7 +23,7 @@ from check_sessions import (
     measure_waits,
 )
 from check_storage import SHOWN, check_checkpoints, check_files, check_leases
-from history import OK, REFUSED, UNKNOWN, read
+from history import OK, REFUSED, RESTORE_JUMP_MIN, UNKNOWN, read
 from load_leases import read_checkpoint
 from waiting import until
 
@@ -73,7 +73,7 @@ def close_gaps(requests, events, restores):
     not. Any other gap remains."""
     for partition, found in events.items():
         numbers = [-1, *(number for number, _, _ in found)]
-        jumps = [(last, first) for last, first in pairwise(numbers) if first - last > 1_000_000][:restores]
+        jumps = [(last, first) for last, first in pairwise(numbers) if first - last > RESTORE_JUMP_MIN][:restores]
 
         def renumber(number, jumps=jumps):
             return number and number - sum(first - last - 1 for last, first in jumps if number >= first - 1)
@@ -140,14 +140,16 @@ def check_commands(hub, requests):
 
 
 def check_consumers(requests):
-    """The processors have processed every event before their last checkpoint."""
-    processed, checkpoints = defaultdict(set), {}
+    """The processors have processed every event before their last checkpoint, and got no event before its predecessor."""
+    processed, checkpoints, problems = defaultdict(set), {}, []
     for request in requests:
         if request["op"] == "processed":
             processed[request["key"]].add(request["value"])
         elif request["op"] == "checkpoint":
             checkpoints[request["key"]] = max(request["value"], checkpoints.get(request["key"], -1))
-    problems = []
+        elif request["op"] == "jumped":
+            last, number = request["value"]
+            problems.append(f"partition {request['key']}: a processor got event {number} directly after {last}")
     for partition, end in checkpoints.items():
         skipped = set(range(end + 1)) - processed[partition]
         if skipped:

@@ -14,6 +14,8 @@ from pathlib import Path
 OK, REFUSED, UNKNOWN = "ok", "refused", "unknown"
 # The duration of each lease in a history: the shortest that Azure Blob Storage permits.
 LEASE_SECONDS = 15
+# A restore lets the sequence numbers jump by more than this.
+RESTORE_JUMP_MIN = 1_000_000
 
 
 class History:

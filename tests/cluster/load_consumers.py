@@ -7,7 +7,7 @@ from azure.eventhub import EventHubConsumerClient, TransportType
 from azure.eventhub.extensions.checkpointstoreblob import BlobCheckpointStore
 
 from blobs import CONTAINER, client_options
-from history import OK
+from history import OK, RESTORE_JUMP_MIN
 from load_storage import StorageLoad
 
 # A checkpoint for each event would cost more than the event.
@@ -27,6 +27,17 @@ class Store(BlobCheckpointStore):
         return super().list_checkpoints(*arguments, **options)
 
 
+class Client(EventHubConsumerClient):
+    """Has no keep-alive threads. They read from the socket beside the receiving thread, so that the SDK (5.15.1) can change the order
+    of events, and store a checkpoint beyond an event that it never hands over."""
+
+    def _create_consumer(self, *arguments, **options):
+        consumer = super()._create_consumer(*arguments, **options)
+        assert consumer._keep_alive, "the SDK has changed; check whether this class is still needed"
+        consumer._keep_alive = None
+        return consumer
+
+
 class Processor:
     """Records each event that it processes, each checkpoint, and where it continues after it has claimed a partition."""
 
@@ -35,28 +46,31 @@ class Processor:
         self.store = Store.from_connection_string(load.storage, CONTAINER, **client_options(load, seconds=5))
         self.store.history = load.history
         self.listed = {}
-        self.running = set()
+        # The last sequence number of each partition that this processor reads.
+        self.last = {}
 
     def on_claim(self, context):
         self.listed[context.partition_id] = self.store.listed
 
     def on_close(self, context, _reason):
-        self.running.discard(context.partition_id)
+        self.last.pop(context.partition_id, None)
 
     def on_event(self, context, event):
         if event is None:
             return
         partition, number = context.partition_id, event.sequence_number
-        if partition not in self.running:
-            self.running.add(partition)
+        if partition not in self.last:
             request = self.load.history.begin("resume", partition, time=self.listed.get(partition, 0))
             self.load.history.end(request, OK, number - 1 if number else None)
+        elif 1 < number - self.last[partition] < RESTORE_JUMP_MIN:
+            self.load.history.note("jumped", partition, [self.last[partition], number])
+        self.last[partition] = number
         self.load.history.note("processed", partition, number)
         if number % EVENTS_PER_CHECKPOINT == 0:
             self.load.record("checkpoint", partition, number, context.update_checkpoint, event)
 
     def run(self):
-        client = EventHubConsumerClient.from_connection_string(
+        client = Client.from_connection_string(
             self.load.events,
             consumer_group="$Default",
             connection_verify=self.load.ca,
