@@ -37,6 +37,8 @@ struct Directory {
     /// Number of syncs that succeed before the failing ones.
     working_syncs: u64,
     failing_syncs: u64,
+    /// Error code of the failing syncs.
+    sync_error: i32,
     failing_writes: u64,
     /// Error code of the failing writes.
     write_error: i32,
@@ -66,6 +68,7 @@ impl SimDisk {
             rng: StdRng::seed_from_u64(seed),
             working_syncs: 0,
             failing_syncs: 0,
+            sync_error: libc::EIO,
             failing_writes: 0,
             write_error: libc::EIO,
             failing_opens: 0,
@@ -124,6 +127,13 @@ impl SimDisk {
         let mut directory = self.0.lock();
         directory.working_syncs = working;
         directory.failing_syncs = count;
+        directory.sync_error = libc::EIO;
+    }
+
+    /// Lets `working` syncs succeed, and the next one fail with `ENOSPC`, as on NFS or a thinly provisioned volume.
+    pub fn fill_sync_after(&self, working: u64) {
+        self.fail_syncs_after(working, 1);
+        self.0.lock().sync_error = libc::ENOSPC;
     }
 
     /// Lets the next `count` writes fail with `EIO` after a random part of their bytes.
@@ -207,7 +217,7 @@ impl Directory {
             self.working_syncs -= 1;
         } else if self.failing_syncs > 0 {
             self.failing_syncs -= 1;
-            return Err(io::Error::from_raw_os_error(libc::EIO));
+            return Err(io::Error::from_raw_os_error(self.sync_error));
         }
         Ok(())
     }

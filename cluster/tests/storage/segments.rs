@@ -161,6 +161,20 @@ fn a_start_removes_the_rows_of_a_checkpoint_whose_records_are_lost() {
 }
 
 #[test]
+fn a_sync_that_reports_a_full_disk_is_not_repeated() {
+    for (working, name) in [(0, ".events"), (1, "directory")] {
+        let disks = Disks::new();
+        let store = disks.open();
+        append(&store, 1, 0..1);
+        disks.files.fill_sync_after(working);
+        for result in [store.checkpoint(), store.flush(), store.write(&[])] {
+            let error = result.unwrap_err();
+            assert!(!error.is_full() && error.to_string().contains(name), "{error}");
+        }
+    }
+}
+
+#[test]
 fn a_checkpoint_of_many_streams_has_few_files_open() {
     check(64, &[Defect::UnlimitedOpenFiles], |disks| {
         let store = disks.open();

@@ -1,7 +1,7 @@
 //! Moves rows from memory to the disk, and deletes the files that nothing refers to.
 //!
 //! A checkpoint changes nothing in memory until it is complete. After a full disk or too many open files, the next one writes
-//! the same bytes to the same places. Any other error is permanent, because the content of a file is unknown after a failed sync.
+//! the same bytes to the same places. Any other error is permanent, and so is each failed sync.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use super::keys::{SegmentId, StoredExtent, stream_key};
 use super::overlay::Overlay;
 use super::segment::{Row, Segment, Storage, file_error};
 use super::streams::Extents;
-use crate::log::disk::{DiskFile, is_full, is_out_of_files};
+use crate::log::disk::{DiskFile, is_out_of_files};
 use crate::partition::Defect;
 use crate::storage::{Area, Change, StorageError};
 
@@ -100,6 +100,11 @@ fn open_error(id: SegmentId, error: io::Error) -> StorageError {
     StorageError::Engine { message, full: true }
 }
 
+/// Permanent even if the disk is only full: the system may have dropped the data, and would not report this again.
+fn sync_error(name: &str, error: &io::Error) -> StorageError {
+    StorageError::Engine { message: format!("sync of {name}: {error}"), full: false }
+}
+
 /// Appends rows to files, and collects their index.
 struct Writer<'a> {
     storage: &'a Storage,
@@ -176,7 +181,7 @@ impl<'a> Writer<'a> {
             }
             match file.sync_data() {
                 Err(_) if self.storage.has_defect(Defect::IgnoreFailedSync) => {}
-                synced => synced.map_err(|error| file_error(id, error))?,
+                synced => synced.map_err(|error| sync_error(&id.file_name(), &error))?,
             }
         }
         Ok(())
@@ -187,10 +192,7 @@ impl<'a> Writer<'a> {
         if !self.has_new_files || self.storage.has_defect(Defect::ForgetSegmentNames) {
             return Ok(());
         }
-        self.storage.disk.sync_dir().map_err(|error| StorageError::Engine {
-            message: format!("sync of the directory of the segment files: {error}"),
-            full: is_full(&error),
-        })
+        self.storage.disk.sync_dir().map_err(|error| sync_error("the directory of events", &error))
     }
 }
 

@@ -5,7 +5,7 @@
 //! group (4) | 1 | segment (8) | row number (8)  ->  offset of this row in the file (8)
 //! ```
 //!
-//! The keys begin with the group, so damage in these rows affects only this group.
+//! The keys begin with the group, so a damaged block of the record store affects only the groups that have rows in it.
 
 use std::ops::Range;
 
