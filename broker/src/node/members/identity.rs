@@ -134,7 +134,11 @@ impl NodeFile {
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(self)?;
         for path in Self::paths(dir) {
-            if read_if_exists(&path)? != text.as_bytes() {
+            let stored = read_if_exists(&path)?;
+            if stored != text.as_bytes() {
+                if !stored.is_empty() && serde_json::from_slice::<Self>(&stored).is_err() {
+                    tracing::warn!(path = %path.display(), "replacing a damaged file; check the disk");
+                }
                 write_with_mode(&path, text.as_bytes(), 0o644)?;
             }
         }
