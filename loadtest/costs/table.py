@@ -194,6 +194,15 @@ def parse_rows(text: str) -> set[str]:
     return names | {ROWS[name].requires for name in names if ROWS[name].requires}
 
 
+def list_failures(results: Results) -> list[str]:
+    """Judges only the last hub, because the others are there for comparison."""
+    hub = results.hubs[-1]
+    figures = [figure for figure in FIGURES if figure.row in results.samples]
+    missed = [figure.title for figure in figures if results.judge(figure, hub, "must").startswith("no")]
+    failed = [row for row, programs in results.samples.items() if any(sample.errors for sample in programs[hub])]
+    return [f"limit missed: {title}" for title in missed] + [f"operations failed in the row {row}" for row in failed]
+
+
 def print_table(options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
     """`hubs` has the name and the command of each hub."""
     references = {name for row in options.rows for name in ROWS[row].references} - set(options.without)
@@ -216,3 +225,5 @@ def print_table(options: argparse.Namespace, hubs: dict[str, list[str]]) -> None
     print("", LEGEND.format(runs=runs), *notes, sep="\n")
     if options.threads:
         print_threads(results)
+    if failures := list_failures(results):
+        sys.exit("\n".join(failures))
