@@ -41,10 +41,9 @@ class Client(EventHubConsumerClient):
 class Processor:
     """Records each event that it processes, each checkpoint, and where it continues after it has claimed a partition."""
 
-    def __init__(self, load):
+    def __init__(self, load, store):
         self.load = load
-        self.store = Store.from_connection_string(load.storage, CONTAINER, **client_options(load, seconds=5))
-        self.store.history = load.history
+        self.store = store
         self.listed = {}
         # The last sequence number of each partition that this processor reads.
         self.last = {}
@@ -92,7 +91,9 @@ class Processor:
 def run_processors(load):
     while not load.ended.is_set():
         try:
-            Processor(load).run()
+            store = Store.from_connection_string(load.storage, CONTAINER, **client_options(load, seconds=5))
+            store.history = load.history
+            Processor(load, store).run()
         except Exception as error:  # noqa: BLE001 - after a lost connection, the processor starts again
             load.history.note("processor-error", "", f"{type(error).__name__}: {error}"[:200])
             load.ended.wait(1)

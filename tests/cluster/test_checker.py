@@ -3,12 +3,15 @@
 import json
 import os
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
 import history
+from check import check_consumers
 from check_storage import SECOND, check_checkpoints, check_files, check_leases
 from content import Stream, find_difference, generate
+from load_consumers import Processor
 
 
 def write_history(directory, requests):
@@ -176,6 +179,27 @@ def test_files_checkpoints_and_leases_are_checked(tmp_path, name):
     recorded = list(history.read(tmp_path))
     problems = [problem for rule in (check_files, check_checkpoints, check_leases) for problem in rule(recorded)[0]]
     assert [expected in problem for problem in problems] == [True] if expected else problems == [], problems
+
+
+# The sequence numbers that a processor gets, with the problems that the checker must report.
+STREAMS = {
+    "in order": ([0, 1, 2, 3], []),
+    "repeated after a reconnect": ([0, 1, 2, 1, 2, 3], []),
+    "out of order": ([0, 2, 1], ["a processor got event 2 directly after 0"]),
+    "skipped before a checkpoint": ([*range(1, 26)], ["1 events were skipped: [0]"]),
+}
+
+
+@pytest.mark.parametrize("name", STREAMS)
+def test_the_events_of_a_processor_are_checked(tmp_path, name):
+    numbers, expected = STREAMS[name]
+    recorder = history.History(tmp_path / "requests.jsonl")
+    load = SimpleNamespace(history=recorder, record=lambda op, key, value, *_: recorder.note(op, key, value))
+    processor = Processor(load, store=None)
+    context = SimpleNamespace(partition_id="0", update_checkpoint=None)
+    for number in numbers:
+        processor.on_event(context, SimpleNamespace(sequence_number=number))
+    assert check_consumers(history.read(tmp_path))[0] == [f"partition 0: {problem}" for problem in expected]
 
 
 def test_each_wrong_byte_of_a_download_is_found():
