@@ -22,7 +22,8 @@ from table import print_markdown, show
 RATIO_MAX = 1.1
 # A session costs more if its actor is on another worker. With many devices, that chance evens out.
 DEVICES = 50
-OPERATIONS = {"twin-read": 5000, "twin-reported": 2500, "twin-desired": 1000, "c2d": 1000, "methods": 1000}
+# A periodic task that falls into one of two runs must be small against their difference, so cheap operations need more.
+OPERATIONS = {"twin-read": 5000, "twin-reported": 2500, "twin-desired": 1000, "c2d": 1000, "methods": 6000}
 TELEMETRY = {"scenario": "telemetry", "protocol": "mqtt-tcp"}
 CONSUMERS = {"scenario": "consumers"}
 # Slow enough for a hub under valgrind.
