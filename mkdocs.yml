@@ -60,6 +60,7 @@ nav:
   - Operations:
       - operations/operators-guide.md
       - operations/cluster.md
+      - operations/scaling.md
       - operations/connections.md
       - operations/backup.md
       - operations/keys.md
@@ -83,7 +84,9 @@ nav:
           - operations/runbooks/logins-refused.md
           - operations/runbooks/memory-high.md
           - operations/runbooks/messages-dropped.md
+          - operations/runbooks/moves-blocked.md
           - operations/runbooks/no-leader.md
+          - operations/runbooks/no-spare-room.md
           - operations/runbooks/node-down.md
           - operations/runbooks/nodes-share-host.md
           - operations/runbooks/old-key-valid.md

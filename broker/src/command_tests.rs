@@ -49,8 +49,10 @@ fn command_definitions_are_valid() {
 #[test]
 fn each_action_and_option_has_one_word() {
     for (path, command) in commands() {
+        // Another action than `delete`: the data of the node stays in the hub.
+        let action = Some(command.get_name()).filter(|_| path != "ironhub node remove");
         let flags = command.get_arguments().filter_map(Arg::get_long);
-        for name in flags.chain([command.get_name()]) {
+        for name in flags.chain(action) {
             let word = SYNONYMS.iter().find(|(_, others)| others.contains(&name));
             assert_eq!(word.map(|(word, _)| word), None, "{path}: {name} must use the common word");
         }

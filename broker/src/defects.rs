@@ -17,7 +17,8 @@ pub(crate) enum Defect {
     NewerReceiverEvicted,
     FactsNotSpread,
     ReadBarrierSkipped,
-    ReplicaNotCaughtUp,
+    AbsentPartitionOmitted,
+    CredentialCheckedLocally,
     FormerLeaderCalls,
     TaskOutlivesTerm,
 }

@@ -70,7 +70,9 @@ pub(crate) fn close_cause(reason: CloseReason) -> Cause {
         CloseReason::Disabled => Cause::Disabled,
         CloseReason::Deleted | CloseReason::Rekeyed => Cause::CredentialsRevoked,
         CloseReason::Slow => Cause::SlowClient,
-        CloseReason::ShuttingDown | CloseReason::NodeLost => Cause::HubStopping,
+        CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::Rebalanced => {
+            Cause::HubStopping
+        }
         CloseReason::Operator => Cause::DisconnectedByOperator,
     }
 }

@@ -143,6 +143,8 @@ FIRING = [
             ('ironhub_connections_open{instance="hub-2"}', "100x60", "0x60"),
         ],
     ),
+    ("IronhubMovesBlocked", [('ironhub_cluster_moves{state="blocked"}', "2x60", "0x60")]),
+    ("IronhubNoSpareRoom", [("ironhub_cluster_spare_room_missing", "1x60", "0x60")]),
     ("IronhubReplicaBehind", [("ironhub_raft_lag_entries", "20000x60", "5x60")]),
     ("IronhubReplicaFailed", [("ironhub_partitions_failed", "1x60", "0x60")]),
     ("IronhubReplicasDiffer", [("ironhub_partitions_differing_total", "0x9 1x50", "1x60")]),

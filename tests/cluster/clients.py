@@ -90,7 +90,7 @@ class Clients:
                 "devices": names,
                 "run": self.run,
                 "base": self.base,
-                "addresses": list(self.cluster.network.addresses.values()),
+                "addresses": [machine.address for machine in self.cluster.all[: self.cluster.count]],
                 "largest_file": self.largest_file,
                 "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl"),
             }

@@ -1,4 +1,4 @@
-"""Three nodes for the fault campaign: each has its own network, disk and clock. Clients connect through a load balancer."""
+"""The nodes for the fault campaign: each has its own network, disk and clock. Clients connect through a load balancer."""
 
 import json
 import os
@@ -16,18 +16,26 @@ from waiting import until
 
 
 class Cluster(HubFiles):
-    """A hub whose data is in `directory`. A cluster that starts in the same directory again continues with it."""
+    """A hub whose data is in `directory`. A cluster that starts in the same directory again continues with it.
 
-    def __init__(self, directory, *flags, count=3, **options):
+    It begins with `count` machines, and can grow by `spares`. With more than three, they are in three zones."""
+
+    def __init__(self, directory, *flags, count=3, spares=0, **options):
         self.directory = Path(directory).resolve()
         self.directory.mkdir(parents=True, exist_ok=True)
         self.data = self.directory / "client"
         self.data.mkdir(exist_ok=True)
-        self.network = Network(count)
+        self.network = Network(count + spares)
         token = write_token(self.directory)
-        self.machines = [
-            Machine(number, self.network, self.directory, token, *flags, **options) for number in range(1, count + 1)
-        ]
+        self.count = count
+        self.all = []
+        for number in range(1, count + spares + 1):
+            zone = ["--zone", f"zone{number % 3}"] if count + spares > 3 else []
+            self.all.append(
+                Machine(number, self.network, self.directory, token, *flags, *zone, founders=count, **options)
+            )
+        # The members of the hub.
+        self.machines = [one for one in self.all if one.number <= count or (one.data / "node.json").exists()]
         self.balancer = Balancer(self.directory, self.network.addresses.values())
 
     def __enter__(self):
@@ -51,7 +59,7 @@ class Cluster(HubFiles):
 
     def close(self):
         self.network.heal()
-        for machine in self.machines:
+        for machine in self.all:
             machine.disk.heal()
             # After SIGTERM, each node would wait some seconds for another one to take its leaders.
             if machine.alive():
@@ -59,6 +67,27 @@ class Cluster(HubFiles):
             machine.disk.unmount()
         self.balancer.stop()
         self.network.close()
+
+    def resize(self, count):
+        """Begins to add or remove the machines with the highest numbers, as a Helm upgrade does. Removed nodes keep running."""
+        self.command("cluster", "resize", count)
+        self.machines = self.all[:count]
+        for machine in self.machines:
+            machine.heal()
+
+    def status(self):
+        """Returns the status that the system leader has."""
+        return until(
+            lambda: (status := self.leader().status()) and status["hub"] == "ready" and status,
+            "the status of the cluster",
+        )
+
+    def find_node(self, machine):
+        """Returns the entry of a machine in the status, or None."""
+        return next((node for node in self.status()["nodes"] if node["id"] == machine.number), None)
+
+    def zone_of(self, machine):
+        return [other for other in self.machines if other.number % 3 == machine.number % 3]
 
     def others(self, machine):
         return [other for other in self.machines if other is not machine]
@@ -68,7 +97,7 @@ class Cluster(HubFiles):
         term counts."""
         statuses = [machine.status() for machine in machines or self.machines if machine.alive() and not machine.paused]
         views = [[(one["term"], one["leader"] or 0) for one in status["partitions"]] for status in statuses if status]
-        running = {machine.number: machine for machine in self.machines if machine.alive()}
+        running = {machine.number: machine for machine in self.all if machine.alive()}
         return [running.get(max(partition)[1]) for partition in zip(*filter(None, views))]
 
     def leader(self, partition=0):
@@ -137,17 +166,22 @@ class Cluster(HubFiles):
                 f"node {machine.number}: partition {one['name']} has leader {one['leader']}, replicas "
                 f"{one['replicas']}, learners {one['learners']}"
                 for one in status["partitions"]
-                if one["leader"] is None or len(one["replicas"]) < min(3, len(self.machines)) or one["learners"]
+                if one["leader"] is None
+                or len(one["replicas"]) < min(3, len(self.machines))
+                or one["replicas"] != one["wanted"]
+                # All other nodes are learners of the system partition.
+                or len(one["learners"]) != (0 if one["id"] else len(self.machines) - len(one["replicas"]))
             ]
             found += [
                 f"node {machine.number}: partition {one['name']} is changing its replicas"
                 for one in status["partitions"]
                 if one["changing"]
             ]
+            found += [f"node {machine.number} sees the move {move}" for move in status["moves"]["replicas"]]
             views.add(json.dumps([(one["id"], one["leader"]) for one in status["partitions"]]))
         if len(views) > 1:
             found.append("the nodes disagree about the leaders")
-        if not self.balancer.ready():
+        if not self.balancer.ready([machine.number for machine in self.machines]):
             found.append("the load balancer has no node")
         return found
 

@@ -10,15 +10,16 @@ from waiting import until
 
 MIB = 1 << 20
 MINUTES, HOURS, DAYS = 5 * 60, 5 * 3600, 2 * 24 * 3600
-# The node may lose its contact with the majority; the node stops; any node may stop.
-CONTACT, NODE, HUB = "contact", "node", "hub"
+# The node may lose its contact with the majority; so may all nodes of its zone; the node stops; any node may stop.
+CONTACT, ZONE, NODE, HUB = "contact", "zone", "node", "hub"
 
 
 @dataclass(frozen=True)
 class Fault:
     """The fault lasts until `recovery` returns, and then for the first or, now and then, for the second of `seconds`. Only an
     `outage` permits a node to disconnect devices. A campaign injects each kind in proportion to its `weight`. With
-    `stops_clients`, all clients finish their requests before the fault, and start again after it."""
+    `stops_clients`, all clients finish their requests before the fault, and start again after it. It needs a hub that begins
+    with one of the numbers in `nodes`."""
 
     name: str
     about: str
@@ -28,6 +29,7 @@ class Fault:
     recovery: Callable | None = None
     weight: int = 1
     stops_clients: bool = False
+    nodes: tuple = (3, 5)
 
 
 FAULTS = {}
@@ -39,6 +41,10 @@ def fault(name, about, short, long, **options):
         return inject
 
     return register
+
+
+def list_kinds(nodes):
+    return [name for name, kind in FAULTS.items() if nodes in kind.nodes]
 
 
 def until_replaced(clients, machine, description):
@@ -79,9 +85,10 @@ def stop(cluster, machine, random):
 
 @fault("transfer", "planned transfer of the leader of one partition", 0, 0, weight=24)
 def transfer(cluster, machine, random):
-    # The balancer leaves a transferred partition where it is. With more than a third of them, it could not balance the others.
-    partition = random.randrange(max(1, len(cluster.leaders()) // 3))
-    target = random.choice(cluster.others(cluster.leader(partition)))
+    # The balancer leaves a transferred partition where it is. With more than the share of a node, it could not balance the others.
+    partition = random.randrange(max(1, len(cluster.leaders()) // len(cluster.all)))
+    voters = cluster.status()["partitions"][partition]["replicas"]
+    target = random.choice([one for one in cluster.others(cluster.leader(partition)) if one.number in voters])
     # A node that has not caught up yet is refused.
     until(
         lambda: cluster.command("partition", "transfer", partition, "--to", target.number, check=False).returncode == 0,
@@ -211,7 +218,7 @@ def new_addresses(cluster, machine, random):
     for one in machines:
         one.kill()
         former, first = one.advertised, one.address
-        for node in cluster.machines:
+        for node in cluster.all:
             node.replace_address(former, cluster.network.spares[one.number] if former == first else first)
     return f"nodes {[one.number for one in machines]} start with the addresses {', '.join(one.advertised for one in machines)}"
 
@@ -266,8 +273,10 @@ def backup(cluster, machine, random):
 def restore(cluster, machine, random):
     file = cluster.directory / "hub.backup"
     cluster.command("backup", "create", file, limit=600)
-    for one in cluster.machines:
-        one.lose_disk()
+    for one in cluster.all:
+        # A removed node would wait for a hub that knows it.
+        if one.alive():
+            one.lose_disk()
     cluster.command("backup", "restore", file, "--data-dir", cluster.machines[0].data, machine=machine, limit=600)
     file.unlink()
     return "the hub is restored from a backup"
@@ -285,7 +294,7 @@ def hanging_disk(cluster, machine, random):
     return f"the disk of node {machine.number} does not respond"
 
 
-@fault("slow-bridge", "two nodes reach only the third, whose disk is slow", 0, 6, recovery=until_served)
+@fault("slow-bridge", "two nodes reach only the third, whose disk is slow", 0, 6, recovery=until_served, nodes=(3,))
 def slow_bridge(cluster, machine, random):
     machine.disk.slow_down(0.3)
     until(lambda: not cluster.count_leaders()[machine.number - 1], f"node {machine.number} hands its leaders over")
@@ -401,3 +410,80 @@ def clocks_at_start(cluster, machine, random):
     for one in machines:
         one.start(wait=False)
     return f"nodes {[one.number for one in machines]} start with clocks that are off by {seconds:.0f} s"
+
+
+def draw_size(cluster, random):
+    return random.choice(
+        [count for count in range(cluster.count, len(cluster.all) + 1) if count != len(cluster.machines)]
+    )
+
+
+@fault("resize", "one or two nodes join, or are removed", 0, 0, weight=2, nodes=(5,))
+def resize(cluster, machine, random):
+    before = len(cluster.machines)
+    cluster.resize(draw_size(cluster, random))
+    return f"the hub changes from {before} to {len(cluster.machines)} nodes"
+
+
+@fault("resize-kill", "the same, with kill -9 of a node at a random moment", 0, 4, outage=NODE, weight=3, nodes=(5,))
+def resize_kill(cluster, machine, random):
+    description = resize(cluster, machine, random)
+    time.sleep(random.uniform(0, 6))
+    machine.kill()
+    time.sleep(random.uniform(0, 2))
+    machine.heal()
+    return f"{description}, with kill -9 of node {machine.number}"
+
+
+@fault("removal", "any node is removed, and returns as a new one", 0, 0, outage=NODE, nodes=(5,))
+def removal(cluster, machine, random):
+    cluster.command("node", "remove", machine.number, limit=300)
+    cluster.resize(len(cluster.machines))
+    return f"node {machine.number} is removed, and returns as a new node"
+
+
+@fault("cancelled-moves", "the removal of a node is cancelled while its replicas move", 0, 0, weight=2, nodes=(5,))
+def cancelled_moves(cluster, machine, random):
+    if len(cluster.machines) == cluster.count:
+        cluster.resize(cluster.count + 1)
+        cluster.until_whole("a join")
+    count = len(cluster.machines)
+    cluster.command("cluster", "resize", count - 1)
+    time.sleep(random.uniform(0, 2))
+    if random.random() < 0.5:
+        cluster.command("cluster", "pause-moves")
+        time.sleep(1)
+    cluster.resize(count)
+    cluster.command("cluster", "resume-moves")
+    return f"the removal of node {count} is cancelled"
+
+
+@fault(
+    "replacement",
+    "a node is down until the others replace it, and returns with its old disk",
+    0,
+    0,
+    outage=NODE,
+    nodes=(5,),
+)
+def replacement(cluster, machine, random):
+    cluster.command("hub", "set", "cluster.replace_after_seconds=10")
+    machine.kill()
+    until(lambda: cluster.find_node(machine)["replicas"] == 0, f"the other nodes replace node {machine.number}", 180)
+    machine.heal()
+    until(lambda: not cluster.find_node(machine)["replaced"], f"node {machine.number} gets replicas again")
+    cluster.command("hub", "set", "cluster.replace_after_seconds=900")
+    return f"the other nodes replace node {machine.number}, which then returns"
+
+
+@fault(
+    "zone", "the nodes of a zone reach only each other and their clients", 0.2, 13, outage=ZONE, weight=3, nodes=(5,)
+)
+def zone(cluster, machine, random):
+    inside = cluster.zone_of(machine)
+    outside = [one for one in cluster.machines if one not in inside]
+    cluster.network.split([one.number for one in inside], [one.number for one in outside])
+    until(
+        lambda: all(one in outside for one in cluster.leaders(outside) or [None]), "the other zones lead all partitions"
+    )
+    return f"the zone of nodes {[one.number for one in inside]} is cut off"

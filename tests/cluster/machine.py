@@ -13,7 +13,7 @@ from waiting import freeze
 class Machine(Node):
     """`number` is the node's id."""
 
-    def __init__(self, number, network, directory, token, *flags, disk_bytes=4 << 30):
+    def __init__(self, number, network, directory, token, *flags, disk_bytes=4 << 30, founders=None):
         self.network = network
         self.disk = Disk(directory / f"disk{number}.img", directory / f"disk{number}", disk_bytes)
         self.clock = Clock(directory / f"clock{number}")
@@ -28,6 +28,7 @@ class Machine(Node):
             directory / f"node{number}.log",
             *flags,
             token=token,
+            founders=founders,
             env={**self.clock.environment, "IRONHUB_OUTBOUND_ALLOW": "10.0.0.0/8"},
         )
 

@@ -1,7 +1,6 @@
-"""`tests/cluster/measure cpu` and `scaling`: the cost and the rate of telemetry on three nodes and on one."""
+"""`tests/cluster/measure cpu`: the cost of telemetry on three nodes and on one."""
 
 import contextlib
-import math
 import re
 import shutil
 import statistics
@@ -21,7 +20,7 @@ from measure_load import (
     summarize_shares,
     until_balanced,
 )
-from measurements import directory, limit_cpu, show
+from measurements import directory, show
 
 DEVICES = 100
 DISK_BYTES = 16 << 30
@@ -138,9 +137,9 @@ def profile_tls(cluster, devices, options):
 
 
 @contextlib.contextmanager
-def start_hub(count, *flags):
+def start_hub(count):
     """Yields a new hub with balanced leaders, and its devices."""
-    with directory() as folder, Cluster(folder, *FLAGS, *flags, count=count, disk_bytes=DISK_BYTES) as cluster:
+    with directory() as folder, Cluster(folder, *FLAGS, count=count, disk_bytes=DISK_BYTES) as cluster:
         devices = find_devices(cluster, DEVICES)
         until_balanced(cluster)
         yield cluster, devices
@@ -180,28 +179,4 @@ def cpu(options):
             for name, part in parts.items()
         },
         "share_of_tls_between_nodes_in_3_nodes": tls_between_nodes,
-    }
-
-
-def scaling(options):
-    runs = defaultdict(list)
-    for _ in range(options.rounds):
-        for count, variants in ((1, ONE_NODE), (3, THREE_NODES)):
-            # A node that starts with the quota chooses this number of workers. It gets the quota later, to start faster.
-            with contextlib.ExitStack() as stack:
-                groups = [stack.enter_context(limit_cpu(options.cores, options.period)) for _ in range(count)]
-                assert all(groups), "this machine permits no control group with a CPU quota"
-                cluster, devices = stack.enter_context(start_hub(count, "--workers", str(math.ceil(options.cores))))
-                for machine, group in zip(cluster.machines, groups, strict=True):
-                    Path(group, "cgroup.procs").write_text(str(machine.process.pid))
-                for name, variant in variants.items():
-                    record(runs, name, run_load(cluster, devices, variant, options))
-    result = {name: summarize(rounds) for name, rounds in runs.items()}
-    one, three = (summary["messages_per_second"] for summary in result.values())
-    return {
-        "passed": not any(summary["errors"] for summary in result.values()),
-        "cores": options.cores,
-        "period_ms": options.period,
-        **result,
-        "rate_of_3_nodes_by_rate_of_1": round(three / one, 2),
     }

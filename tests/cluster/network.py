@@ -99,6 +99,12 @@ class Network:
                 self.cut(number, other)
                 self.cut(other, number)
 
+    def split(self, first, second):
+        """Cuts all links between two groups of nodes."""
+        first, second = (",".join(map(self.match, group)) for group in (first, second))
+        self.drop("-s", first, "-d", second)
+        self.drop("-s", second, "-d", first)
+
     def black_hole(self, number):
         """Drops all packets from and to a node, with one rule each so that the moment is the same for all."""
         self.drop("-s", self.match(number))

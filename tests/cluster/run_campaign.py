@@ -12,7 +12,7 @@ from itertools import takewhile
 from check import check_all
 from clients import Clients
 from cluster import Cluster
-from faults import CONTACT, FAULTS, HUB, NODE, choose
+from faults import CONTACT, FAULTS, HUB, NODE, ZONE, choose
 from shares import check_balance, check_shares, is_spread, take_sample
 from waiting import until
 
@@ -25,8 +25,10 @@ LOG_BYTES = 1 << 20
 class Campaign:
     """Its state is in `directory`, so that it can continue. With `balanced`, each fault waits for balanced leaders."""
 
-    def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0, balanced=False):
-        self.cluster = Cluster(directory, "--hub-partitions", str(partitions), "--limits-log-bytes", str(LOG_BYTES))
+    def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0, balanced=False, **size):
+        self.cluster = Cluster(
+            directory, "--hub-partitions", str(partitions), "--limits-log-bytes", str(LOG_BYTES), **size
+        )
         self.file = self.cluster.directory / "campaign.json"
         self.state = json.loads(self.file.read_text()) if self.file.exists() else {"runs": 0, "faults": []}
         self.state["runs"] += 1
@@ -92,7 +94,7 @@ class Campaign:
 
     def wait_for_shares(self):
         """Returns the leaders and connections of the nodes. A node that was away gets leaders only after 10 s, so this waits
-        for the balancer only if a node would otherwise lead less than a quarter of the partitions on average."""
+        for the balancer only if a node would otherwise lead less than three quarters of its share on average."""
 
         def sample():
             found = take_sample(self.cluster)
@@ -107,6 +109,7 @@ class Campaign:
         shares = self.wait_for_shares()
         machine = choose(self.cluster, self.random)
         stopped = {NODE: [machine], HUB: self.cluster.machines}.get(fault.outage, [])
+        isolated = {CONTACT: [machine], ZONE: self.cluster.zone_of(machine)}.get(fault.outage, [])
         record = {
             "kind": fault.name,
             "description": fault.name,
@@ -114,7 +117,7 @@ class Campaign:
             "start": self.clients.now(),
             **shares,
             "stopped": [one.number for one in stopped],
-            "isolated": [machine.number] if fault.outage == CONTACT else [],
+            "isolated": [one.number for one in isolated],
         }
         damaged = {one: one.count_rebuilds() for one in self.cluster.machines if self.has_flipped_bit(one)}
         try:

@@ -4,14 +4,16 @@ from statistics import fmean
 
 from waiting import until
 
-MINIMUM = 1 / 4
+# As a part of an even share.
+MINIMUM = 3 / 4
 KINDS = ("leaders", "connections")
 
 
 def take_sample(cluster):
-    """Returns the numbers of led partitions and of connections of each node."""
+    """Returns the numbers of led partitions and of connections of each node that is always a member."""
     status = until(lambda: cluster.leader().status(), "the status of the cluster")
-    return {"leaders": cluster.count_leaders(), "connections": [node["connections"] for node in status["nodes"]]}
+    connections = [node["connections"] for node in status["nodes"]]
+    return {"leaders": cluster.count_leaders()[: cluster.count], "connections": connections[: cluster.count]}
 
 
 def average(samples, kind):
@@ -21,17 +23,18 @@ def average(samples, kind):
 
 
 def is_spread(samples):
-    return min(average(samples, "leaders")) >= MINIMUM
+    shares = average(samples, "leaders")
+    return min(shares) >= MINIMUM / len(shares)
 
 
 def check_shares(samples):
-    """On average over these samples, each node led a quarter of the partitions and held a quarter of the connections."""
+    """On average over these samples, each node had three quarters of an even share of the leaders and of the connections."""
     means = {kind: average(samples, kind) for kind in KINDS}
     problems = [
         f"node {number} had only {share:.1%} of the {kind}"
         for kind, shares in means.items()
         for number, share in enumerate(shares, 1)
-        if share < MINIMUM
+        if share < MINIMUM / len(shares)
     ]
     details = {kind: [round(share, 3) for share in shares] for kind, shares in means.items()}
     return problems, {**details, "spread_faults": sum(is_spread([sample]) for sample in samples)}

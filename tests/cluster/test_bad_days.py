@@ -76,6 +76,9 @@ def until_taken_over(cluster, device, former, limit=TAKEOVER):
 
 def join(cluster, tmp_path, number, token):
     """Starts a node that is expected to fail; returns its output."""
+    # The nodes may disagree for a moment while a new hub spreads its leaders.
+    cluster.until_balanced()
+    cluster.until_whole("the last move of a leader")
     (tmp_path / "token").write_text(token)
     off = [f"--{name}-listen=off" for name in LISTENERS if name != "cluster"]
     done = subprocess.run(

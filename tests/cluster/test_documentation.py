@@ -1,4 +1,4 @@
-"""Runs the commands of docs/operations/cluster.md as written."""
+"""Runs the commands of docs/operations/cluster.md and scaling.md as written."""
 
 import os
 import re
@@ -15,21 +15,28 @@ from waiting import until
 ADDRESSES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 
 
-def commands(title):
+def commands(title, page="cluster"):
     """Returns the blocks of shell commands in a section."""
-    text = (ROOT / "docs/operations/cluster.md").read_text()
+    text = (ROOT / f"docs/operations/{page}.md").read_text()
     section = re.search(rf"^#+ {title}\n(.*?)^##", text, re.DOTALL | re.MULTILINE)[1]
     return re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
 
 
-def test_three_nodes_on_one_machine_work_and_log_no_warning(tmp_path):
+def test_nodes_on_one_machine_work_and_log_no_warning(tmp_path):
     start, status = commands("Try it on one machine")
+    add, spread, remove = (
+        commands(title, "scaling")[0] for title in ("Add nodes", "Spread the connections", "Remove a node")
+    )
     run("ip", "link", "set", "lo", "up")
     (tmp_path / "ironhub").symlink_to(os.environ["IRONHUB_BIN"])
     environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}"}
-    # The nodes end when the standard input of the shell ends.
+    # A line of input adds two nodes. All end when the standard input of the shell ends.
     shell = subprocess.Popen(
-        ["bash", "-c", f"{start}\nread; kill $(jobs -p); wait"], cwd=tmp_path, env=environment, stdin=subprocess.PIPE
+        ["bash", "-c", f"{start}\nread && {add}\nread; kill $(jobs -p); wait"],
+        cwd=tmp_path,
+        env=environment,
+        stdin=subprocess.PIPE,
+        bufsize=0,
     )
     try:
         until(
@@ -54,6 +61,13 @@ def test_three_nodes_on_one_machine_work_and_log_no_warning(tmp_path):
         files.device("first")
         lines = [line for log in tmp_path.glob("node*.log") for line in log.read_text().splitlines()]
         assert not [line for line in lines if re.search(" (WARN|ERROR) ", line)]
+        shell.stdin.write(b"\n")
+        until(
+            lambda: admin("/health/ready", "127.0.0.4")[0] == admin("/health/ready", "127.0.0.5")[0] == 200,
+            "five nodes",
+        )
+        subprocess.run(["bash", "-ec", spread + remove], cwd=tmp_path, env=environment, check=True, timeout=120)
+        assert not (tmp_path / "node5/hub.env").exists()
     finally:
         shell.stdin.close()
         assert shell.wait(60) == 0

@@ -2,10 +2,10 @@
 
 import pytest
 
-from faults import FAULTS
+from faults import FAULTS, list_kinds
 
 
-@pytest.mark.parametrize("kind", FAULTS)
+@pytest.mark.parametrize("kind", list_kinds(3))
 def test_hub_recovers(campaign, kind):
     # One node is cut off until it closes its clients.
     campaign.inject(FAULTS[kind], is_long=kind == "partition")

@@ -59,7 +59,7 @@ def pytest_collection_modifyitems(items):
     for item in items:
         if any(not mark.args for mark in item.iter_markers("client_fault")):
             raise pytest.UsageError(f"{item.nodeid}: client_fault must name the fault of the client")
-    if os.environ.get("IRONHUB_SDK_NODES") == "3":
+    if os.environ.get("IRONHUB_SDK_NODES", "1") != "1":
         for item in items:
             for mark in item.iter_markers("one_node"):
                 item.add_marker(pytest.mark.skip(reason=f"one node: {mark.args[0]}"))

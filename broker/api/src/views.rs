@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use ironhub_domain::auth::SimilarIds;
 use ironhub_domain::auth::{CredentialMark, PeerCertificate};
 use ironhub_domain::c2d::LockToken;
 use ironhub_domain::device::{DeviceIdentity, GroupTag, ModuleIdentity, StoredSession};
@@ -24,8 +25,10 @@ pub struct Credentials {
     pub certificate: Option<Arc<PeerCertificate>>,
     /// The connection on which they arrived. With it, a refusal is written to the device log.
     pub client: Option<Client>,
+    /// Set by the leader of the device, before its actor checks the token.
+    pub similar_ids: SimilarIds,
 }
-message!(Credentials { 1 token, 2 certificate, 3 client });
+message!(Credentials { 1 token, 2 certificate, 3 client } skip { similar_ids });
 
 impl Credentials {
     /// Credentials that consist of a token only.

@@ -8,58 +8,83 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hex::FromHex;
 use hmac::{Hmac, Mac};
 use ironhub_domain::auth::{CREDENTIAL_MARK_BYTES, CredentialMark};
 use sha2::Sha256;
-use tokio::time::{Instant, sleep};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
-use super::sas::SasKey;
+use super::error::BlobError;
+use super::sas::{SasError, SasKey};
 
 /// How often the credential of a running transfer is checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns whether the credential with this mark is still valid for the device with this id.
-pub type CredentialCheck = dyn Fn(&str, CredentialMark) -> bool + Send + Sync;
+/// Asks whether the credential with this mark is still valid for the device with this id.
+pub type CredentialCheck =
+    dyn Fn(&str, CredentialMark) -> BoxFuture<'static, Validity> + Send + Sync;
 
-/// The device that an upload URL was issued to.
-#[derive(Clone)]
-pub(super) struct Bearer {
-    device: Box<str>,
-    credential: CredentialMark,
-    check: Arc<CredentialCheck>,
-    checked: Instant,
+/// The result of a [`CredentialCheck`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Validity {
+    /// The device has the credential, and is enabled.
+    Valid,
+    /// The credential or the device was removed, or the device is disabled.
+    Revoked,
+    /// The leader of the device has not answered.
+    Unknown,
 }
 
+impl Validity {
+    fn to_error(self) -> BlobError {
+        match self {
+            Self::Revoked => SasError::Signature.into(),
+            Self::Valid | Self::Unknown => {
+                BlobError::Unavailable("the partition of the device is not available")
+            }
+        }
+    }
+}
+
+/// The device that an upload URL was issued to. Its credential is checked until the last clone is dropped.
+#[derive(Clone)]
+pub(super) struct Bearer(watch::Receiver<Validity>);
+
 impl Bearer {
-    /// Returns the bearer if its credential is still valid.
-    pub(super) fn admit(
+    /// Fails unless the credential is still valid.
+    pub(super) async fn admit(
         device: &str,
         credential: CredentialMark,
         check: Arc<CredentialCheck>,
-    ) -> Option<Self> {
-        check(device, credential).then(|| Self {
-            device: device.into(),
-            credential,
-            check,
-            checked: Instant::now(),
-        })
+    ) -> Result<Self, BlobError> {
+        let mut validity = check(device, credential).await;
+        if validity != Validity::Valid {
+            return Err(validity.to_error());
+        }
+        let (sender, receiver) = watch::channel(validity);
+        let device = device.to_owned();
+        tokio::spawn(async move {
+            while validity == Validity::Valid
+                && timeout(CHECK_EVERY, sender.closed()).await.is_err()
+            {
+                validity = check(&device, credential).await;
+            }
+            sender.send_replace(validity);
+        });
+        Ok(Self(receiver))
     }
 
-    /// Returns whether the credential was removed. Checks at most once per [`CHECK_EVERY`].
-    pub(super) fn is_revoked(&mut self) -> bool {
-        if self.checked.elapsed() < CHECK_EVERY {
-            return false;
-        }
-        self.checked = Instant::now();
-        !(self.check)(&self.device, self.credential)
+    /// Whether the credential was removed, or can no longer be checked.
+    pub(super) fn has_ended(&self) -> bool {
+        *self.0.borrow() != Validity::Valid
     }
 
-    /// Returns when the credential is removed.
-    pub(super) async fn wait_for_revocation(&mut self) {
-        while !self.is_revoked() {
-            sleep(CHECK_EVERY).await;
-        }
+    /// Waits for [`Self::has_ended`], and returns the error for the client.
+    pub(super) async fn wait_for_end(&mut self) -> BlobError {
+        let ended = self.0.wait_for(|validity| *validity != Validity::Valid).await;
+        ended.map_or(Validity::Unknown, |validity| *validity).to_error()
     }
 }
 

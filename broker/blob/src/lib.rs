@@ -23,6 +23,7 @@ mod permission;
 mod query;
 mod quota;
 mod reading;
+pub mod reads;
 #[cfg_attr(not(feature = "cloud-storage"), path = "remote_absent.rs")]
 mod remote;
 mod sas;
@@ -39,6 +40,7 @@ mod transfer_slots;
 mod xml;
 
 pub use bearer::CredentialCheck;
+pub use bearer::Validity;
 pub use containers::ContainerName;
 pub use error::BlobError;
 #[cfg(feature = "cloud-storage")]

@@ -5,7 +5,6 @@
 //! again, and the remains of its failed uploads are removed: a device on a bad line must not lock itself out.
 
 use std::collections::HashMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,16 +13,18 @@ use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::blocking;
 use super::containers::Container;
 use super::error::BlobError;
 use super::name::BlobName;
+use super::reads::{ListStagings, SumUsage};
 use super::transfer_slots::{STALLED_TIME, TransferSlot};
 
 /// Added to the size of every blob and uncommitted block, in bytes, because records and small files also need disk space.
 pub const FILE_BYTES: u64 = 16 * 1024;
 /// Pause between two counts of the same device, as a multiple of the time for one.
 const COUNT_PAUSE_FACTOR: u32 = 20;
+/// A count needs less time for each record. The rest is waiting for the leader, which must not prolong the pause.
+const COUNT_TIME_EACH: Duration = Duration::from_micros(50);
 /// Time after which a count is outdated, because operators can write files of devices, too. Each blob adds a second, so that
 /// a device with many of them is counted less often.
 const COUNT_VALID_TIME: Duration = Duration::from_secs(60);
@@ -206,26 +207,12 @@ impl Charge {
         }
         let started = Instant::now();
         let added = self.usage.sums.lock().added;
-        let container = self.upload.container.clone();
-        let prefix = self.prefix();
-        let counted = blocking(move || {
-            let mut bytes = 0;
-            let mut files = 0;
-            // Blocks first: if they are committed in the meantime, they count twice instead of not at all.
-            container.visit_stagings(&prefix, &mut |_, staging| {
-                bytes += staging.bytes;
-                files += u64::from(staging.blocks);
-                ControlFlow::Continue(())
-            })?;
-            container.visit_blobs(&prefix, &mut |_, blob| {
-                bytes += blob.bytes;
-                files += 1;
-                ControlFlow::Continue(())
-            })?;
-            Ok((bytes, files))
-        });
+        let counted =
+            self.upload.container.ask(|container| SumUsage { container, prefix: self.prefix() });
         let (bytes, files) = counted.await?;
-        let next = Instant::now() + started.elapsed() * COUNT_PAUSE_FACTOR;
+        let next = Instant::now()
+            + started.elapsed().min(COUNT_TIME_EACH * u32::try_from(files + 1).unwrap_or(u32::MAX))
+                * COUNT_PAUSE_FACTOR;
         *times = Some((started, next));
         // This node learns only by counting what the device has stored through other nodes.
         let valid_until = if self.upload.container.files().has_other_nodes() {
@@ -246,20 +233,23 @@ impl Charge {
         let running = self.usage.sums.lock().names.clone();
         let mut other = None;
         let mut abandoned = 0;
-        container.visit_stagings(&self.prefix(), &mut |staged, staging| {
+        let all = container.ask(|container| ListStagings {
+            container,
+            prefix: self.prefix(),
+            expired: UnixMs(u64::MAX),
+        });
+        for (staged, staging) in all.await? {
             let is_idle = running.iter().all(|name| name.as_str() != staged);
             if is_idle {
-                other = BlobName::new(staged.to_owned()).ok();
+                other = BlobName::new(staged.clone()).ok();
             }
             if is_idle || staged == name.as_str() && staging.expires < *expires {
                 abandoned += staging.bytes + u64::from(staging.blocks) * FILE_BYTES;
             }
             if abandoned >= excess && other.is_some() {
-                ControlFlow::Break(())
-            } else {
-                ControlFlow::Continue(())
+                break;
             }
-        })?;
+        }
         if abandoned < excess {
             return Ok(false);
         }

@@ -70,7 +70,7 @@ impl Download {
         };
         let reader = self.reader.get_or_insert_with(|| FileReader::new(&self.files, id, bytes));
         let chunk = match reader.read(self.position / CHUNK_BYTES as u64).await {
-            Err(BlobError::Lost) if !self.files.is_in_use(id)? => {
+            Err(BlobError::Lost) if self.files.find_record(id).await?.is_none() => {
                 return Err(BlobError::Unavailable("the blob was replaced or deleted"));
             }
             read => read?,

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -23,7 +22,8 @@ use super::http::upload::PENDING_BLOCK_MS_MAX;
 use super::name::BlobName;
 use super::query::Query;
 use super::quota::Quota;
-use super::sas::{ALL, Resource, SasError, SasKey};
+use super::reads::ListOldBlobs;
+use super::sas::{ALL, Resource, SasKey};
 use super::signing_key::SigningKey;
 use super::state::ReplicatedState;
 use super::transfer_slots::TransferSlots;
@@ -47,8 +47,6 @@ const SCAN_PAUSE_FACTOR: u32 = 50;
 const SHORT_CHANGE_BLOCKS_MAX: usize = 1000;
 /// Pause after a change with a long list of blocks, as a multiple of its duration.
 const CHANGE_PAUSE_FACTOR: u32 = 4;
-/// Most expired files that one scan deletes. The next scans delete the rest.
-const EXPIRED_MAX: usize = 10_000;
 
 /// Connection strings with which the Azure SDKs access the hub's own storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,7 +141,7 @@ impl BlobService {
     }
 
     /// The device that an upload URL was issued to, if `query` belongs to such a URL that `key` signed.
-    /// [`SasError::Signature`] if the device's credential was removed.
+    /// Fails if the device's credential was removed.
     pub(super) async fn bearer(
         &self,
         key: &SasKey,
@@ -154,9 +152,7 @@ impl BlobService {
         let (Some(credential), Some(check)) = (credential, self.credentials.get()) else {
             return Ok(None);
         };
-        self.containers.catch_up_device(name).await?;
-        let bearer = Bearer::admit(name.device(), credential, check.clone());
-        bearer.map(Some).ok_or(SasError::Signature.into())
+        Bearer::admit(name.device(), credential, check.clone()).await.map(Some)
     }
 
     /// Connection strings with access to all containers. For the same host, they change only when `blob.key` is
@@ -212,15 +208,18 @@ impl BlobService {
         let staged = self.containers.sweep(now).await?;
         let started = Instant::now();
         let retention_ms = *self.retention_ms.lock();
-        let Some(age) = retention_ms.filter(|_| started >= *self.next_scan.lock()) else {
+        let uploads = self.containers.uploads();
+        let Some(age) =
+            retention_ms.filter(|_| uploads.is_led() && started >= *self.next_scan.lock())
+        else {
             return Ok(staged);
         };
         let oldest = UnixMs(now.0.saturating_sub(age));
-        let expired = self.blocking(move |service| service.find_expired(oldest)).await?;
+        let expired = uploads.ask(|container| ListOldBlobs { container, before: oldest }).await?;
         *self.next_scan.lock() = Instant::now() + started.elapsed() * SCAN_PAUSE_FACTOR;
-        let uploads = self.containers.uploads();
         let mut deleted = 0;
         for (name, etag) in expired {
+            let Ok(name) = BlobName::new(name) else { continue };
             match uploads.delete(&name, Conditions::if_match(etag), uploads.stamp(now)).await {
                 Ok(()) => deleted += 1,
                 // Replaced or deleted in the meantime.
@@ -229,22 +228,6 @@ impl BlobService {
             }
         }
         Ok(staged + deleted)
-    }
-
-    /// Returns the names and ETags of uploads that were written before `oldest`.
-    fn find_expired(&self, oldest: UnixMs) -> Result<Vec<(BlobName, String)>, BlobError> {
-        let mut expired = Vec::new();
-        self.containers.uploads().visit_blobs("", &mut |name, blob| {
-            if blob.modified < oldest {
-                expired.extend(BlobName::new(name.to_owned()).map(|name| (name, blob.etag)));
-            }
-            if expired.len() < EXPIRED_MAX {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
-        })?;
-        Ok(expired)
     }
 
     /// Checks whether a quorum of nodes can store this many more bytes.

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::bearer::Bearer;
+use super::error::BlobError;
 use super::sas::{SasError, SasKey};
 
 /// Longest body, in bytes, that may be sent completely after its authorization ends. Longer ones could stay in buffers
@@ -143,26 +144,27 @@ pub(super) struct Authorization {
 }
 
 impl Authorization {
-    /// Returns when the key is replaced, or when the device's credential is removed.
-    pub(super) async fn wait_for_end(&mut self) {
+    /// Returns the error for the client when the key is replaced, or when the device's credential is removed.
+    pub(super) async fn wait_for_end(&mut self) -> BlobError {
         let Self { renewals, bearer } = self;
         let renewed = async {
             if renewals.changed().await.is_err() {
                 std::future::pending().await
             }
+            SasError::Signature.into()
         };
         match bearer {
             None => renewed.await,
             Some(bearer) => tokio::select! {
-                () = renewed => {}
-                () = bearer.wait_for_revocation() => {}
+                error = renewed => error,
+                error = bearer.wait_for_end() => error,
             },
         }
     }
 
-    fn has_ended(&mut self) -> bool {
+    fn has_ended(&self) -> bool {
         self.renewals.has_changed().unwrap_or(false)
-            || self.bearer.as_mut().is_some_and(Bearer::is_revoked)
+            || self.bearer.as_ref().is_some_and(Bearer::has_ended)
     }
 
     /// Wraps a body so that it fails when the authorization ends. If the body is long, this also aborts the connection,

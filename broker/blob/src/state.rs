@@ -2,6 +2,7 @@
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content, StagedBlock,
@@ -15,8 +16,7 @@ use crate::error::BlobError;
 /// Called with the name and a record of each blob.
 pub type Visit<'v, R> = &'v mut dyn FnMut(&str, R) -> ControlFlow<()>;
 
-/// The replicated state. The methods without a future read what this node has applied. They may read the disk, but only
-/// for a short time, unless they return or visit a long list.
+/// The partitions of the hub, wherever their leaders are.
 pub trait ReplicatedState: Send + Sync + 'static {
     /// Applies a command. Durable on a majority of the nodes when this returns. If the outer result is an error, the
     /// command may have been applied.
@@ -25,22 +25,33 @@ pub trait ReplicatedState: Send + Sync + 'static {
         command: BlobCommand,
     ) -> BoxFuture<'_, Result<Result<BlobOutcome, BlobRefusal>, BlobError>>;
 
-    /// Waits until this node can read every change that was acknowledged before this call, of the container with this name
-    /// and its blobs, and of the device with this id.
-    fn catch_up<'c>(&'c self, name: &'c str) -> BoxFuture<'c, Result<(), BlobError>>;
+    /// Passes an encoded read to [`answer`](crate::reads::answer) on the leader of a partition. The reply includes every acknowledged
+    /// change.
+    fn send_read(
+        &self,
+        partition: PartitionId,
+        read: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, BlobError>>;
 
-    /// Like [`ReplicatedState::catch_up`], for all containers.
-    fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>>;
+    /// All device partitions.
+    fn partitions(&self) -> Vec<PartitionId>;
+
+    /// Whether this node leads a partition, and therefore deletes its expired content.
+    fn leads(&self, partition: PartitionId) -> bool;
 
     /// The current time of the lease clock.
     fn lease_clock(&self) -> UnixMs;
 
-    /// Stores the lease clock in all partitions with blobs. Nodes delete the files of failed uploads by the stored time.
+    /// Stores the lease clock in the partitions with blobs that this node leads. Nodes delete the files of failed uploads by the stored time.
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>>;
 
     /// The device partition of a container.
     fn partition_of(&self, container: &str) -> PartitionId;
+}
 
+/// The records of one partition on its leader. The methods may read the disk, but only for a short time, unless they return or
+/// visit a long list.
+pub trait PartitionRecords: Send + Sync + 'static {
     /// A container.
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError>;
 

@@ -162,7 +162,6 @@ impl Storage {
         if let Some(remote) = &self.uploads_elsewhere {
             return remote.stat(name).await;
         }
-        self.service.containers.catch_up(self.service.containers.uploads_name()).await?;
         let blob = self.service.containers.uploads().find(name).await?;
         Ok(blob.map(|blob| BlobFacts {
             bytes: blob.bytes,

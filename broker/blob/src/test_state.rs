@@ -15,10 +15,12 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use ironhub_api::requests::reads::{FileRecords, FileShards};
+use ironhub_domain::blob::file::FileLayout;
 use ironhub_domain::blob::memory::MemoryBlobs;
 use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRecords, BlobRefusal, Container, ContainerId, Content,
-    FileChange, FileId, FileRecord, StagedBlock, Staging, Stamp, apply,
+    FileChange, FileId, StagedBlock, Staging, Stamp, apply,
 };
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
@@ -28,8 +30,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use crate::error::BlobError;
 use crate::files::{FileHost, Files};
 use crate::http::handle;
+use crate::reads;
 use crate::service::BlobService;
-use crate::state::{ReplicatedState, Visit};
+use crate::state::{PartitionRecords, ReplicatedState, Visit};
 
 pub(crate) const NOW: UnixMs = UnixMs(1_767_323_045_678);
 /// A whole second, because tokens expire at whole seconds.
@@ -80,7 +83,7 @@ impl TestNode {
         let free = Arc::new(AtomicU64::new(ROOMY));
         let seen = free.clone();
         let room = (Box::new(move || Ok(seen.load(Ordering::Relaxed))) as _, RESERVE);
-        let nodes = (1..=count).map(NodeId).collect();
+        let nodes = FileLayout::of((1..=count).map(NodeId));
         let host = Arc::new(TestHost { state: state.clone(), seen: Mutex::default() });
         let files = Files::open(&dir, room, NodeId(id), nodes, host).unwrap();
         state.links.lock().insert(id, Link::Up(files.clone()));
@@ -138,25 +141,31 @@ impl FileHost for TestHost {
         }
     }
 
-    fn are_records_current(&self) -> bool {
-        true
+    fn find_shards(&self) -> BoxFuture<'_, Result<FileShards, BlobError>> {
+        let used: BTreeSet<_> =
+            self.state.records.lock().files.keys().map(|id| (id.partition(), id.shard())).collect();
+        ready(Ok(FileShards { used: Vec::from_iter(used), unknown: Vec::new() })).boxed()
     }
 
-    fn lease_clock(&self, _: PartitionId) -> Result<Option<UnixMs>, BlobError> {
-        Ok(Some(self.state.records.lock().clock))
-    }
-
-    fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError> {
-        Ok(self.state.records.lock().files.get(&id).cloned())
-    }
-
-    fn used_shards(&self) -> BTreeSet<u8> {
-        self.state.records.lock().files.keys().map(|id| id.shard()).collect()
-    }
-
-    fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError> {
+    fn list_files(
+        &self,
+        _: PartitionId,
+        shard: u8,
+    ) -> BoxFuture<'_, Result<Vec<(FileId, u64)>, BlobError>> {
         let records = self.state.records.lock();
-        Ok(records.files.keys().copied().filter(|id| id.shard() == shard).collect())
+        let files = records.files.iter().filter(|(id, _)| id.shard() == shard);
+        ready(Ok(files.map(|(id, file)| (*id, file.bytes)).collect())).boxed()
+    }
+
+    fn read_records(
+        &self,
+        _: PartitionId,
+        ids: Vec<FileId>,
+    ) -> BoxFuture<'_, Result<FileRecords, BlobError>> {
+        let all = self.state.records.lock();
+        let records =
+            ids.into_iter().filter_map(|id| Some((id, all.files.get(&id)?.clone()))).collect();
+        ready(Ok(FileRecords { lease_clock: Some(all.clock), records })).boxed()
     }
 
     fn take_changes(&self) -> Option<Vec<FileChange>> {
@@ -170,7 +179,7 @@ impl FileHost for TestHost {
 /// The state of a partition that every command reaches at once.
 #[derive(Default)]
 pub(crate) struct TestState {
-    pub(crate) records: Mutex<MemoryBlobs>,
+    pub(crate) records: Arc<Mutex<MemoryBlobs>>,
     /// The lease clock, in milliseconds.
     pub(crate) clock: AtomicU64,
     /// The number of applied commands.
@@ -196,12 +205,16 @@ impl ReplicatedState for TestState {
         ready(Ok(outcome)).boxed()
     }
 
-    fn catch_up<'c>(&'c self, _: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
-        ready(Ok(())).boxed()
+    fn send_read(&self, _: PartitionId, read: Bytes) -> BoxFuture<'_, Result<Bytes, BlobError>> {
+        reads::answer(Arc::new(TestRecords { records: self.records.clone() }), read).boxed()
     }
 
-    fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>> {
-        ready(Ok(())).boxed()
+    fn partitions(&self) -> Vec<PartitionId> {
+        vec![PartitionId::Device(0)]
+    }
+
+    fn leads(&self, _: PartitionId) -> bool {
+        true
     }
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {
@@ -216,7 +229,13 @@ impl ReplicatedState for TestState {
     fn lease_clock(&self) -> UnixMs {
         UnixMs(self.clock.load(Ordering::Relaxed))
     }
+}
 
+struct TestRecords {
+    records: Arc<Mutex<MemoryBlobs>>,
+}
+
+impl PartitionRecords for TestRecords {
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError> {
         Ok(self.records.lock().containers.get(name).cloned())
     }

@@ -1,6 +1,8 @@
 //! `ironhub cluster|node|partition`: shows and manages the nodes of a hub.
 
+pub(crate) mod rebalance;
 pub mod recover;
+mod removal;
 mod source;
 mod stopping;
 mod verify;
@@ -9,12 +11,15 @@ use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use ironhub_api::replies::cluster::{ClusterStatus, NodeState, NodeStatus, PartitionStatus};
-use ironhub_client::ClientError;
+use indicatif::{HumanBytes, HumanDuration};
+use ironhub_api::replies::cluster::{
+    ClusterStatus, MoveState, MoveStatus, NodeState, NodeStatus, PartitionStatus,
+};
+use ironhub_client::{ClientError, retry};
 use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
 
 use super::duration::parse_seconds;
-use super::output::{join_ids, print_json};
+use super::output::{join_ids, label, print_json};
 use super::{CommandError, table};
 use recover::RecoverNode;
 pub use source::SourceArgs;
@@ -29,11 +34,17 @@ Show the nodes and partitions, as the hub in ./data or another node knows them:
   ironhub cluster status --admin 10.0.0.2:9600 --json
 
 Check that all replicas have the same data, and that all copies of files are intact:
-  ironhub cluster verify";
+  ironhub cluster verify
+
+Shrink the hub to the nodes 1 to 6. To grow it, start more nodes with `ironhub serve --join`:
+  ironhub cluster resize 6 --wait";
 
 const NODE_EXAMPLES: &str = "\
 Restart node 2 without a visible pause:
-  ironhub node drain 2 --before-stop 10m && systemctl restart ironhub";
+  ironhub node drain 2 --before-stop 10m && systemctl restart ironhub
+
+Move the data of node 5 to the other nodes, and remove it:
+  ironhub node remove 5";
 
 /// Subcommands of `cluster`.
 #[derive(Clone, Debug, Subcommand)]
@@ -43,6 +54,12 @@ pub enum ClusterCommand {
     Status(ReportArgs),
     /// Compare the data of all replicas and repair damaged files; exit with 1 if a difference remains
     Verify(ReportArgs),
+    /// Remove all nodes with an id above N, and cancel the removal of the others
+    Resize(removal::ResizeArgs),
+    /// Cancel all moves of replicas except repairs, and start no new ones
+    PauseMoves(SourceArgs),
+    /// Let replicas move again after pause-moves
+    ResumeMoves(SourceArgs),
     /// Continue with the data of this node after the other copies are lost for good
     Recover(recover::RecoverArgs),
 }
@@ -57,6 +74,8 @@ pub enum NodeCommand {
     Drain(DrainArgs),
     /// Let a drained node lead again without a restart
     Undrain(NodeIdArgs),
+    /// Move the replicas and files of a node to the others, and remove it. The node then deletes its data
+    Remove(removal::RemoveArgs),
 }
 
 /// Subcommands of `partition`.
@@ -136,6 +155,13 @@ pub async fn run_cluster(
             args.source.check_same_hub().await?;
             refuse(verify::run(args).await?)
         }
+        ClusterCommand::Resize(args) => removal::resize(args).await,
+        ClusterCommand::PauseMoves(source) | ClusterCommand::ResumeMoves(source) => {
+            source.check_same_hub().await?;
+            let rest = source.connection.rest()?;
+            let is_paused = matches!(command, ClusterCommand::PauseMoves(_));
+            Ok(retry(async || rest.pause_moves(is_paused).await).await?)
+        }
         ClusterCommand::Recover(args) => recover::run(args, recover).await,
     }
 }
@@ -146,6 +172,7 @@ pub async fn run_node(command: &NodeCommand) -> Result<(), CommandError> {
         node.source.check_same_hub().await?;
     }
     match command {
+        NodeCommand::Remove(args) => removal::remove(args).await,
         NodeCommand::CanStop(args) => {
             let status = status(&args.source).await?;
             refuse(status.find_obstacle(args.node).into_iter().collect())
@@ -205,11 +232,8 @@ async fn wait_until(
 /// Returns the missing nodes, leaders and replicas, one text for each.
 fn problems(status: &ClusterStatus) -> Vec<String> {
     let nodes = &status.nodes;
-    let mut problems: Vec<String> = nodes
-        .iter()
-        .filter(|node| node.state != NodeState::Up)
-        .map(|node| format!("node {} is {}", node.id, node.state.label()))
-        .collect();
+    let mut problems: Vec<String> =
+        nodes.iter().filter(|node| node.state != NodeState::Up).map(describe_state).collect();
     for node in nodes {
         let id = node.id;
         for other in &node.loses_large_packets {
@@ -227,7 +251,9 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             problems.push(format!("no node has an intact copy of {count} files; the log of node {id} names their blobs"));
         }
     }
-    if nodes.is_empty() {
+    if status.removed {
+        problems.push("the node was removed from its hub".into());
+    } else if nodes.is_empty() {
         problems.push("the node does not belong to a hub yet".into());
     }
     for partition in &status.partitions {
@@ -236,13 +262,14 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             problems
                 .push(format!("partition {name} has no leader, so the hub refuses its devices"));
         }
-        let is_complete = match nodes.len() {
-            0..=2 => voters.union(learners).count() == nodes.len(),
-            _ => voters.len() == 3 && learners.is_empty(),
-        };
+        let is_complete = voters.iter().all(|voter| status.node(*voter).is_some())
+            && match nodes.len() {
+                0..=2 => voters.union(learners).count() == nodes.len(),
+                _ => voters.len() >= 3 && voters.is_disjoint(learners),
+            };
         if !is_complete {
             problems.push(format!("partition {name} does not have all its replicas"));
-        } else if partition.changing {
+        } else if partition.changing || nodes.len() > 2 && *voters != partition.wanted {
             // Until the end of the change is on their disks, not every majority could continue after a crash.
             problems.push(format!("partition {name} is still changing its replicas"));
         }
@@ -258,14 +285,76 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
     problems
 }
 
+fn describe_state(node: &NodeStatus) -> String {
+    let NodeStatus { id, state, .. } = node;
+    let detail = match &node.removal {
+        Some(step) => format!("; its removal waits: {step}"),
+        None if node.replaced && *state == NodeState::Down => {
+            format!(", and other nodes replace it; start it, or run `ironhub node remove {id}`")
+        }
+        None => String::new(),
+    };
+    format!("node {id} is {}{detail}", state.label())
+}
+
 fn show(status: &ClusterStatus) -> Result<(), CommandError> {
-    let heading = ["NODE", "ADDRESS", "ZONE", "HOST", "STATE", "VERSION", "CONNECTIONS", "LEADERS"];
+    let heading = [
+        "NODE",
+        "ADDRESS",
+        "ZONE",
+        "HOST",
+        "STATE",
+        "VERSION",
+        "CONNECTIONS",
+        "LEADERS",
+        "REPLICAS",
+        "SIZE",
+        "ROOM",
+    ];
     table::print(&heading, status.nodes.iter().map(node_row))?;
     if std::io::stdout().is_terminal() {
         println!();
     }
-    let heading = ["PARTITION", "LEADER", "REPLICAS", "LEARNERS", "INDEX"];
-    table::print(&heading, status.partitions.iter().map(partition_row))
+    let heading = ["PARTITION", "LEADER", "REPLICAS", "LEARNERS", "INDEX", "SIZE"];
+    table::print(&heading, status.partitions.iter().map(partition_row))?;
+    let moves = &status.moves;
+    if !moves.replicas.is_empty() {
+        if std::io::stdout().is_terminal() {
+            println!();
+        }
+        table::print(
+            &["MOVE OF", "FROM", "TO", "CAUSE", "COPIED", "STATE"],
+            moves.replicas.iter().map(move_row),
+        )?;
+        let time = HumanDuration(Duration::from_secs(moves.remaining_seconds));
+        let is_blocked = moves.replicas.iter().any(|planned| planned.state == MoveState::Blocked);
+        eprintln!(
+            "{} moves remain, and need about {time}{}",
+            moves.replicas.len(),
+            if is_blocked { " once none is blocked" } else { "" }
+        );
+    }
+    if moves.paused {
+        eprintln!("warning: moves are paused; run `ironhub cluster resume-moves`");
+    }
+    status.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    Ok(())
+}
+
+fn move_row(planned: &MoveStatus) -> Vec<String> {
+    let state = planned.state.label();
+    vec![
+        planned.partition.to_string(),
+        planned.from.to_string(),
+        join_ids(planned.to, ","),
+        label(planned.cause),
+        format!("{} of {}", HumanBytes(planned.copied_bytes), HumanBytes(planned.bytes)),
+        if planned.reason.is_empty() {
+            state.into()
+        } else {
+            format!("{state}: {}", planned.reason)
+        },
+    ]
 }
 
 fn node_row(node: &NodeStatus) -> Vec<String> {
@@ -278,6 +367,9 @@ fn node_row(node: &NodeStatus) -> Vec<String> {
         node.version.clone().unwrap_or_default(),
         node.connections.to_string(),
         node.leaders.to_string(),
+        node.replicas.to_string(),
+        HumanBytes(node.bytes).to_string(),
+        HumanBytes(node.room_bytes).to_string(),
     ]
 }
 
@@ -288,6 +380,7 @@ fn partition_row(partition: &PartitionStatus) -> Vec<String> {
         join_ids(&partition.replicas, ","),
         join_ids(&partition.learners, ","),
         partition.applied_index.to_string(),
+        HumanBytes(partition.bytes).to_string(),
     ]
 }
 
@@ -310,12 +403,13 @@ mod tests {
             state,
             ..NodeStatus::default()
         });
-        let [replicas, learners, behind] =
-            [replicas, learners, behind].map(|ids| ids.iter().copied().map(NodeId).collect());
+        let [wanted, replicas, learners, behind] = [replicas, replicas, learners, behind]
+            .map(|ids| ids.iter().copied().map(NodeId).collect());
         let partition = PartitionStatus {
             name: PartitionId::Device(4),
             leader: Some(NodeId(1)),
             replicas,
+            wanted,
             learners,
             behind,
             ..PartitionStatus::default()
@@ -325,6 +419,7 @@ mod tests {
             lowest_version: 1,
             nodes: nodes.collect(),
             partitions: vec![partition],
+            ..ClusterStatus::default()
         }
     }
 

@@ -6,6 +6,7 @@ use ironhub_api::replies::identities::Connection;
 use ironhub_client::Target;
 
 use super::CommandError;
+use super::cluster::rebalance::{self, RebalanceArgs};
 use super::connection::ConnectionArgs;
 use super::resource::Listing;
 
@@ -21,6 +22,9 @@ Close the connection of a device, or of one of its modules:
   ironhub connection disconnect dev1
   ironhub connection disconnect dev1/camera
 
+Spread the connections after nodes were added or restarted:
+  ironhub connection rebalance --wait
+
 Most devices connect again at once. To keep one out, disable it.
 Devices that use HTTPS log in with each request, and are not listed.";
 
@@ -33,6 +37,9 @@ pub enum SessionCommand {
     /// Close the connection of a device or module
     #[command(after_help = EXAMPLES)]
     Disconnect(DisconnectArgs),
+    /// Close the surplus connections of the fullest nodes gradually, so that their devices move to the others
+    #[command(after_help = EXAMPLES)]
+    Rebalance(RebalanceArgs),
 }
 
 #[derive(Clone, Debug, Args)]
@@ -72,6 +79,7 @@ const LISTING: Listing<Connection> = Listing {
 /// Runs the command. Disconnecting succeeds if the device is registered but not connected.
 pub async fn run(command: &SessionCommand) -> Result<(), CommandError> {
     match command {
+        SessionCommand::Rebalance(args) => rebalance::run(args).await,
         SessionCommand::List(args) => {
             let mut connections =
                 args.connection.rest()?.connections(args.device.as_deref()).await?;

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use hyper::Method;
-use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_api::replies::cluster::{
+    ClusterStatus, FileVerification, Rebalancing, Removal, ReplicaComparison,
+};
 use ironhub_domain::ids::{NodeId, PartitionId};
 
 use super::rest::Call;
@@ -34,6 +36,37 @@ impl RestClient {
     pub async fn drain_to_stop(&self, node: NodeId) -> Result<(), ClientError> {
         let path = format!("/cluster/nodes/{node}/drain?stop=true");
         self.call(Call::new(Method::POST, path)).await.map(drop)
+    }
+
+    /// Begins to remove a node. With `force`, a node that is down is removed at once.
+    pub async fn remove_node(&self, node: NodeId, force: bool) -> Result<Removal, ClientError> {
+        self.fetch(Call::new(Method::POST, format!("/cluster/nodes/{node}/remove?force={force}")))
+            .await
+    }
+
+    /// Cancels the removal of a node.
+    pub async fn keep_node(&self, node: NodeId) -> Result<(), ClientError> {
+        self.call(Call::new(Method::POST, format!("/cluster/nodes/{node}/keep"))).await.map(drop)
+    }
+
+    /// Begins to remove the nodes with an id above `last`, and cancels the removal of the others. With `force`, fewer zones may remain.
+    pub async fn resize(&self, last: NodeId, force: bool) -> Result<Removal, ClientError> {
+        self.fetch(Call::new(Method::POST, format!("/cluster/resize/{last}?force={force}"))).await
+    }
+
+    /// Cancels all moves of replicas except repairs and starts no new ones, or ends that.
+    pub async fn pause_moves(&self, is_paused: bool) -> Result<(), ClientError> {
+        let what = if is_paused { "pause" } else { "resume" };
+        self.call(Call::new(Method::POST, format!("/cluster/moves/{what}"))).await.map(drop)
+    }
+
+    /// Lets each of the fullest nodes close its surplus connections, at this rate.
+    pub async fn rebalance_connections(&self, per_second: u32) -> Result<Rebalancing, ClientError> {
+        self.fetch(Call::new(
+            Method::POST,
+            format!("/cluster/connections/rebalance?rate={per_second}"),
+        ))
+        .await
     }
 
     /// Makes a node the leader of a partition.

@@ -122,6 +122,11 @@ impl ClientError {
         }
     }
 
+    /// Whether the hub has refused the request as invalid.
+    pub fn is_bad_request(&self) -> bool {
+        matches!(self, Self::Refused { status: 400, .. })
+    }
+
     /// Whether the hub returned that an entity other than a device does not exist.
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { name, .. } if ["GenericNotFound", "ModuleNotFound", "ContainerNotFound", "BlobNotFound"].contains(&name.as_str()))

@@ -25,6 +25,7 @@ files! {
     "pages/jobs.js",
     "pages/message.js",
     "pages/messages.js",
+    "pages/moves.js",
     "pages/nodes.js",
     "pages/outage.js",
     "pages/overview.js",

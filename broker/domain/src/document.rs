@@ -25,7 +25,7 @@ pub enum DocumentKind {
     Transfer,
     /// The routes, endpoints and enrichments; a hub has one such document (service-protocols.md 4.11).
     Routing,
-    /// The nodes of the hub; a hub has one such document.
+    /// The nodes of the hub, and the table of their replicas: one document each.
     Cluster,
     /// A file that all nodes need, such as the key of the certificate authority. Contains secrets.
     SharedFile,
@@ -86,7 +86,8 @@ impl DocumentKind {
         match self {
             Self::Configuration => CONFIGURATIONS_MAX,
             Self::Job | Self::Transfer => JOBS_MAX,
-            Self::Routing | Self::Cluster | Self::Settings | Self::DeviceAuthority => 1,
+            Self::Routing | Self::Settings | Self::DeviceAuthority => 1,
+            Self::Cluster => 2,
             Self::SharedFile => SHARED_FILES_MAX,
             Self::EnrollmentGroup => GROUPS_MAX,
             Self::LinkedHub => LINKED_HUBS_MAX,

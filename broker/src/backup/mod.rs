@@ -119,6 +119,9 @@ struct RestoreArgs {
     /// Replace the stopped hub in the data directory after the backup is verified, and keep its data in a subdirectory
     #[arg(long)]
     replace: bool,
+    /// Restore everything except the stored events, for a hub that does not fit on one disk
+    #[arg(long)]
+    without_events: bool,
 }
 
 #[derive(Debug, Args)]
@@ -213,11 +216,19 @@ fn restore(args: &RestoreArgs, runtime: &Runtime) -> anyhow::Result<()> {
     let dir = args.data_dir.display();
     let mut backup = open(&args.source, runtime, "restoring")?;
     let mut restore = Restore::begin(&args.data_dir, backup.header(), args.replace)?;
+    if args.without_events {
+        restore.omit_events();
+    }
     while let Some(entry) = backup.read().with_context(|| format!("{dir} was not changed"))? {
         restore.apply(entry).with_context(|| format!("writing to {dir}"))?;
     }
     let replaced = runtime.block_on(restore.finish(clock::now()))?;
     print_result(&backup.finish(), "restored", args.source.shared.json)?;
+    if args.without_events {
+        eprintln!(
+            "The events of the backup were not restored. Consumers continue with the next new one."
+        );
+    }
     if let Some(old) = replaced {
         eprintln!("The earlier data is in {}. Delete it when the hub works.", old.display());
     }

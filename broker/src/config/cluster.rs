@@ -51,7 +51,7 @@ pub struct ClusterArgs {
 }
 
 /// The `[cluster]` table.
-#[derive(Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ClusterFile {
     pub node_id: Option<NodeId>,
@@ -62,6 +62,8 @@ pub(super) struct ClusterFile {
     pub host: Option<String>,
     #[serde(default, deserialize_with = "super::file::seconds")]
     pub isolation_seconds: Option<u64>,
+    pub replace_after_seconds: Option<serde_json::Value>,
+    pub move_bytes_per_second: Option<u64>,
 }
 
 /// The checked settings.

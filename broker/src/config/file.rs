@@ -161,6 +161,12 @@ impl FileConfig {
                 "notifications": upload.notifications,
             })
         });
+        let cluster = self.cluster.as_ref().map(|cluster| {
+            json!({
+                "replace_after_seconds": cluster.replace_after_seconds,
+                "move_bytes_per_second": cluster.move_bytes_per_second,
+            })
+        });
         json!({
             "hostname": self.hostname,
             "fault_injection": self.fault_injection,
@@ -173,6 +179,7 @@ impl FileConfig {
             "twin": self.twin,
             "limits": {"profile": self.limits.as_ref().and_then(|limits| limits.profile.as_ref())},
             "upload": upload,
+            "cluster": cluster,
             "console": self.console,
             "provisioning": self.provisioning,
             "feedback": self.feedback,

@@ -92,7 +92,7 @@ impl Config {
         let mut file = file::FileConfig::read(args.config.as_deref())?;
         let file_listen = file.listen.take().unwrap_or_default();
         let cluster_listen = args.listen.cluster_listen.clone().or(file_listen.cluster.clone());
-        let cluster_file = file.cluster.take().unwrap_or_default();
+        let cluster_file = file.cluster.clone().unwrap_or_default();
         let cluster = cluster::merge(args.cluster, cluster_file, cluster_listen)?;
         let hub = HubOptions::merge(args.hub, &mut file, cluster.advertise.is_some())?;
         let limits = file.limits.unwrap_or_default();

@@ -75,6 +75,7 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
     for setting in SETTINGS {
         let value = match setting.key {
             "hostname" => json!("a.example"),
+            "cluster.move_bytes_per_second" => json!(2_000_000),
             "limits.profile" => json!("classic"),
             "provisioning.id_scope" => json!("0ne00AB12CD"),
             "query.indexed_tags" => json!(["floor", "place.building"]),

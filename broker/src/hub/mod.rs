@@ -33,6 +33,8 @@ use anyhow::Context;
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
 use ironhub_cluster::storage::StateStore;
+use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
 use ironhub_peer::IncomingStream;
 use tokio::sync::{oneshot, watch};
 
@@ -104,6 +106,12 @@ impl LinkEntry {
     /// Whether this node answers for the partitions that it leads.
     pub(crate) fn is_open(&self) -> bool {
         self.0.load().is_some()
+    }
+
+    /// The hub on this node, for requests to the leaders of partitions. Fails while it does not run.
+    pub(crate) fn leader(&self) -> Result<Leader, HubError> {
+        let leader = self.0.load().as_ref().map(|server| server.leader.clone());
+        leader.ok_or(HubError::NoLeader { partition: PartitionId::System })
     }
 
     pub(crate) fn serve(&self, incoming: IncomingStream) {

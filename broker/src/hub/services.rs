@@ -57,6 +57,10 @@ impl NodeServices for Services {
         }
     }
 
+    fn shed_connections(&self, count: usize, per_second: u32) -> usize {
+        self.http.router.shed_connections(count, per_second)
+    }
+
     fn administer(&self, request: Administer) -> BoxFuture<'_, HttpResponse> {
         Box::pin(http::administer(request, &self.http))
     }

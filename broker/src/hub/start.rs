@@ -18,7 +18,7 @@ use super::leading::{self, Started};
 use super::services::Services;
 use super::worker::start_worker;
 use super::{Environment, LinkServer, StopMode, housekeeping};
-use crate::blob::Storage;
+use crate::blob::{Storage, Validity};
 use crate::config::LiveSettings;
 use crate::frontends::adapters::AdapterContext;
 use crate::frontends::amqp::{AmqpContext, AmqpOptions};
@@ -252,7 +252,15 @@ impl Parts {
         let router = self.router.clone();
         blob.endpoint().check_credentials(Arc::new(move |device, credential| {
             let device = DeviceId::new(device).map(IdentityId::device);
-            device.is_ok_and(|device| router.is_valid(&device, credential))
+            let router = router.clone();
+            Box::pin(async move {
+                let Ok(device) = device else { return Validity::Revoked };
+                match router.check_credential(&device, credential).await {
+                    Ok(true) => Validity::Valid,
+                    Ok(false) => Validity::Revoked,
+                    Err(_) => Validity::Unknown,
+                }
+            })
         }));
         actix_rt::spawn(stored_settings::follow_uploads(self.facts.settings.clone(), blob.clone()));
         actix_rt::spawn(blob.clone().watch(clock::cautious_now));

@@ -136,8 +136,11 @@ impl TestHub {
         let node = Arc::new(node.unwrap());
         let partitions =
             PartitionId::all(PARTITIONS).map(|id| Partition::new(node.partition(id.group())));
-        let store: Arc<dyn StateStore> =
-            GuardedStore::new(store, move |partition| lost != Some(partition));
+        let partitions = Vec::from_iter(partitions);
+        let replicas = partitions.clone();
+        let store: Arc<dyn StateStore> = GuardedStore::new(store, move |id| {
+            lost != Some(id) && (id == PartitionId::System || replicas[id.index()].is_complete())
+        });
         let policies = PolicySet::defaults(|| POLICY_KEY.to_owned());
         let facts = NodeFacts::new(
             HOST.into(),
@@ -153,7 +156,7 @@ impl TestHub {
             facts,
             store.clone(),
             watermarks.clone(),
-            partitions.collect(),
+            partitions,
             workers,
             Arc::new(network),
         );

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use ironhub_api::requests::reads::ReadBlobs;
 use ironhub_api::requests::steps::ChangeBlob;
 use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{StateStore, StorageError};
@@ -22,9 +24,9 @@ use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 
-use super::Leader;
-use crate::blob::state::Visit;
-use crate::blob::{BlobError, ReplicatedState};
+use super::{Leader, internal_error};
+use crate::blob::state::{PartitionRecords, Visit};
+use crate::blob::{BlobError, ReplicatedState, reads};
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
@@ -53,32 +55,40 @@ impl LeaseClock {
     }
 }
 
-/// The containers and blobs: changes go to their leaders, and reads to the replicas of this node.
+/// The containers and blobs: changes and reads go to their leaders.
 pub(crate) struct PartitionBlobs {
     leader: Leader,
-    store: Arc<dyn StateStore>,
     clock: Arc<LeaseClock>,
 }
 
 impl PartitionBlobs {
     pub(crate) fn new(leader: Leader, clock: Arc<LeaseClock>) -> Result<Arc<Self>, StorageError> {
-        let blobs = Self { store: leader.state.shared_store(), leader, clock };
-        for partition in blobs.complete_partitions() {
-            blobs.clock.advance(records::lease_clock(&*blobs.store, partition)?);
+        for partition in leader.device_partitions() {
+            match records::lease_clock(leader.state.store(), partition) {
+                Err(StorageError::NoLeader(_)) => {}
+                stored => clock.advance(stored?),
+            }
         }
-        blobs.clock.advance(Some(LEASE_CLOCK_START));
-        Ok(Arc::new(blobs))
-    }
-
-    fn complete_partitions(&self) -> Vec<PartitionId> {
-        self.leader
-            .device_partitions()
-            .filter(|partition| self.leader.state.partition(*partition).is_complete())
-            .collect()
+        clock.advance(Some(LEASE_CLOCK_START));
+        Ok(Arc::new(Self { leader, clock }))
     }
 }
 
 impl Leader {
+    /// Answers a read of the storage. Also returns the stored time of the lease clock.
+    pub(super) async fn read_blobs(
+        &self,
+        partition: PartitionId,
+        read: Bytes,
+    ) -> Result<(Bytes, Option<UnixMs>), HubError> {
+        let reply =
+            reads::answer(Arc::new(LedBlobs { store: self.state.shared_store(), partition }), read)
+                .await;
+        // Before the error of the read, because this fails with `NoLeader` if the replica is gone.
+        let clock = self.state.context_at(partition)?.read(records::lease_clock)?;
+        Ok((reply.map_err(internal_error)?, clock))
+    }
+
     pub(super) async fn change_blob(
         &self,
         partition: PartitionId,
@@ -106,13 +116,27 @@ impl ReplicatedState for PartitionBlobs {
             .boxed()
     }
 
-    fn catch_up<'c>(&'c self, name: &'c str) -> BoxFuture<'c, Result<(), BlobError>> {
-        async move { self.leader.catch_up(self.partition_of(name)).await.map_err(of_proposal) }
-            .boxed()
+    fn send_read(
+        &self,
+        partition: PartitionId,
+        read: Bytes,
+    ) -> BoxFuture<'_, Result<Bytes, BlobError>> {
+        async move {
+            let (reply, clock) =
+                self.leader.call(ReadBlobs { partition, read }).await.map_err(of_proposal)?;
+            // After a start of the hub, a node without this replica may not have heard the time yet.
+            self.clock.advance(clock);
+            Ok(reply)
+        }
+        .boxed()
     }
 
-    fn catch_up_all(&self) -> BoxFuture<'_, Result<(), BlobError>> {
-        async move { self.leader.catch_up_all().await.map_err(of_proposal) }.boxed()
+    fn partitions(&self) -> Vec<PartitionId> {
+        self.leader.device_partitions().collect()
+    }
+
+    fn leads(&self, partition: PartitionId) -> bool {
+        self.leader.state.partition(partition).has_lead()
     }
 
     fn lease_clock(&self) -> UnixMs {
@@ -143,33 +167,29 @@ impl ReplicatedState for PartitionBlobs {
     fn partition_of(&self, container: &str) -> PartitionId {
         partition_of(container.as_bytes(), self.leader.partition_count())
     }
+}
 
+/// The containers and blobs of a partition that this node leads.
+struct LedBlobs {
+    store: Arc<dyn StateStore>,
+    partition: PartitionId,
+}
+
+impl PartitionRecords for LedBlobs {
     fn container(&self, name: &str) -> Result<Option<Container>, BlobError> {
-        records::blob_container(&*self.store, self.partition_of(name), name).map_err(of_storage)
+        records::blob_container(&*self.store, self.partition, name).map_err(of_storage)
     }
 
     fn containers(&self) -> Result<Vec<Container>, BlobError> {
-        let mut all = Vec::new();
-        for partition in self.leader.device_partitions() {
-            let found = records::blob_containers(&*self.store, partition);
-            all.extend(found.map_err(of_storage)?);
-        }
-        all.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-        Ok(all)
+        records::blob_containers(&*self.store, self.partition).map_err(of_storage)
     }
 
     fn deleted_containers(&self) -> Result<Vec<ContainerId>, BlobError> {
-        let mut all = Vec::new();
-        for partition in self.complete_partitions() {
-            let found = records::deleted_blob_containers(&*self.store, partition);
-            all.extend(found.map_err(of_storage)?);
-        }
-        Ok(all)
+        records::deleted_blob_containers(&*self.store, self.partition).map_err(of_storage)
     }
 
     fn blob(&self, container: &ContainerId, name: &str) -> Result<Option<Blob>, BlobError> {
-        let partition = self.partition_of(&container.name);
-        records::blob(&*self.store, partition, container, name).map_err(of_storage)
+        records::blob(&*self.store, self.partition, container, name).map_err(of_storage)
     }
 
     fn content(
@@ -177,8 +197,8 @@ impl ReplicatedState for PartitionBlobs {
         container: &ContainerId,
         name: &str,
     ) -> Result<Option<(Blob, Content)>, BlobError> {
-        let partition = self.partition_of(&container.name);
-        records::blob_with_content(&*self.store, partition, container, name).map_err(of_storage)
+        records::blob_with_content(&*self.store, self.partition, container, name)
+            .map_err(of_storage)
     }
 
     fn visit_blobs(
@@ -187,8 +207,8 @@ impl ReplicatedState for PartitionBlobs {
         from: &str,
         visit: Visit<'_, Blob>,
     ) -> Result<(), BlobError> {
-        let partition = self.partition_of(&container.name);
-        records::visit_blobs(&*self.store, partition, container, from, visit).map_err(of_storage)
+        records::visit_blobs(&*self.store, self.partition, container, from, visit)
+            .map_err(of_storage)
     }
 
     fn visit_stagings(
@@ -197,8 +217,8 @@ impl ReplicatedState for PartitionBlobs {
         from: &str,
         visit: Visit<'_, Staging>,
     ) -> Result<(), BlobError> {
-        let partition = self.partition_of(&container.name);
-        records::visit_stagings(&*self.store, partition, container, from, visit).map_err(of_storage)
+        records::visit_stagings(&*self.store, self.partition, container, from, visit)
+            .map_err(of_storage)
     }
 
     fn block(
@@ -207,22 +227,20 @@ impl ReplicatedState for PartitionBlobs {
         name: &str,
         id: &[u8],
     ) -> Result<Option<StagedBlock>, BlobError> {
-        let partition = self.partition_of(&container.name);
-        records::staged_block(&*self.store, partition, container, name, id).map_err(of_storage)
+        records::staged_block(&*self.store, self.partition, container, name, id).map_err(of_storage)
     }
 
     fn blocks(&self, container: &ContainerId, name: &str) -> Result<Vec<StagedBlock>, BlobError> {
-        let partition = self.partition_of(&container.name);
-        records::staged_blocks(&*self.store, partition, container, name).map_err(of_storage)
+        records::staged_blocks(&*self.store, self.partition, container, name).map_err(of_storage)
     }
 }
 
-pub(crate) fn of_storage(error: StorageError) -> BlobError {
+fn of_storage(error: StorageError) -> BlobError {
     of_proposal(hub_error(error))
 }
 
 /// Clients retry after `Busy` and `Unavailable`. The change may have been applied, as after a lost connection.
-fn of_proposal(error: HubError) -> BlobError {
+pub(crate) fn of_proposal(error: HubError) -> BlobError {
     match error {
         HubError::Busy => BlobError::Busy,
         HubError::NoLeader { .. } | HubError::OutcomeUnknown | HubError::ShuttingDown => {

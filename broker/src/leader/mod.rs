@@ -1,8 +1,8 @@
 //! Answers requests for the partitions that this node leads. [`answers`] lists all requests. Only this module, the device
 //! actors and the tasks that belong to a led partition read the records of this node.
 //!
-//! A request about several partitions is composed of requests about one, which [`Leader::call`] sends to their leaders. Long
-//! scans read the replicas of this node instead, after these have caught up.
+//! A request about several partitions is composed of requests about one, which [`Leader::call`] sends to their leaders. So a
+//! node needs no replica of a device partition to serve its clients.
 
 pub(crate) mod actor;
 pub(crate) mod blob_state;
@@ -13,6 +13,7 @@ mod devices;
 pub(crate) mod dispatch;
 mod edge;
 pub mod event_source;
+mod files;
 mod inspection;
 mod jobs;
 mod logins;
@@ -36,7 +37,6 @@ use ironhub_domain::partition::{Command, Outcome};
 
 use crate::leader::actor::DeviceHandle;
 use crate::leader::context::NodeFacts;
-use crate::leader::query::Queries;
 use crate::leader::system::SystemScope;
 use crate::links::{NodeReplies, ask_all};
 
@@ -67,11 +67,6 @@ impl Leader {
     /// The fully qualified host name of the hub.
     pub fn hub_host(&self) -> &str {
         &self.facts().hub_host
-    }
-
-    /// Queries of the replicas on this node, which may lag.
-    pub fn queries(&self) -> Queries {
-        self.state.queries()
     }
 
     /// The current shared access policies.

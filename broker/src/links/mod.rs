@@ -13,10 +13,11 @@ mod leaders;
 mod link;
 mod stream;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use actix_rt::ArbiterHandle;
@@ -176,14 +177,18 @@ impl Links {
     /// hub's thread, and then the workers.
     pub(crate) async fn connect(self: Arc<Self>, threads: Vec<ArbiterHandle>) {
         let workers = threads.len() - 1;
-        let mut known = BTreeSet::new();
+        // The tasks of a node end when its token is dropped.
+        let mut known: BTreeMap<NodeId, Arc<()>> = BTreeMap::new();
         loop {
             let others = self.network.others();
             // Known nodes keep their lanes, because the end of a link loses the replies to changes.
-            for node in others.iter().filter(|node| known.insert(**node)) {
+            known.retain(|node, _| others.contains(node));
+            for node in others.iter() {
+                let Entry::Vacant(entry) = known.entry(*node) else { continue };
+                let token = entry.insert(Arc::default());
                 for lane in Lane::list(workers, others.len()) {
                     let thread = &threads[lane.thread(*node, workers)];
-                    thread.spawn(self.clone().keep_open(*node, lane));
+                    thread.spawn(self.clone().keep_open(*node, lane, Arc::downgrade(token)));
                 }
             }
             self.close_unusable();
@@ -191,9 +196,9 @@ impl Links {
         }
     }
 
-    async fn keep_open(self: Arc<Self>, node: NodeId, lane: Lane) {
-        while !self.is_closed.load(Ordering::Relaxed) {
-            if self.is_usable(node) && self.network.others().contains(&node) {
+    async fn keep_open(self: Arc<Self>, node: NodeId, lane: Lane, token: Weak<()>) {
+        while !self.is_closed.load(Ordering::Relaxed) && token.strong_count() > 0 {
+            if self.is_usable(node) {
                 let ended = match self.network.open(node, lane.to_label()).await {
                     Ok(stream) => self.run(node, lane, stream).await,
                     Err(error) => error,

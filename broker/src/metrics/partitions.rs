@@ -1,9 +1,12 @@
 //! Metrics of the cluster: the replicas on this node, and the nodes of the hub.
 
-use ironhub_api::replies::cluster::{ClusterStatus, NodeState, NodeStatus};
+use std::collections::BTreeMap;
+
+use ironhub_api::replies::cluster::{ClusterStatus, MoveState, NodeState, NodeStatus};
 use ironhub_cluster::partition::GroupStatus;
-use ironhub_domain::ids::PartitionId;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use serde::{Deserialize, Serialize};
 
 /// Replicas on this node.
 const REPLICAS: &str = "ironhub.partitions.replicas";
@@ -21,10 +24,33 @@ const QUEUED: &str = "ironhub.partitions.queued.commands";
 const UNAPPLIED: &str = "ironhub.partitions.unapplied.entries";
 /// Nodes of the hub, by state.
 const NODES: &str = "ironhub.cluster.nodes";
-/// The largest number of nodes on the same machine.
+/// The largest number of nodes of one partition on the same machine.
 const SHARING: &str = "ironhub.cluster.nodes.sharing.host";
+/// Moves of replicas in the hub, by state.
+const MOVES: &str = "ironhub.cluster.moves";
+/// 1 if the other nodes have no room for the replicas of a lost node.
+const NO_SPARE_ROOM: &str = "ironhub.cluster.spare.room.missing";
+/// The size of the replicas on this node.
+const BYTES: &str = "ironhub.partitions.bytes";
+
+/// The figures that a node gets from the system leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ClusterGauges {
+    pub(crate) sharing_host: usize,
+    /// In the order of [`MoveState::ALL`].
+    pub(crate) moves: [usize; MoveState::ALL.len()],
+    pub(crate) lacks_spare_room: bool,
+    pub(crate) bytes: u64,
+}
 
 pub(super) fn describe() {
+    describe_gauge!(MOVES, Unit::Count, "replicas of the hub that have yet to move, by state");
+    describe_gauge!(
+        NO_SPARE_ROOM,
+        Unit::Count,
+        "1 if the other nodes have no room for the replicas of a lost node"
+    );
+    describe_gauge!(BYTES, Unit::Bytes, "estimated size of the replicas on this node");
     describe_gauge!(REPLICAS, Unit::Count, "replicas on this node");
     describe_gauge!(LEADING, Unit::Count, "replicas on this node that lead their partition");
     describe_gauge!(LEADERLESS, Unit::Count, "partitions without a leader, as this node knows");
@@ -34,7 +60,11 @@ pub(super) fn describe() {
     describe_gauge!(QUEUED, Unit::Count, "commands that wait for the log");
     describe_gauge!(UNAPPLIED, Unit::Count, "committed log entries that are not applied yet");
     describe_gauge!(NODES, Unit::Count, "nodes of the hub, by state");
-    describe_gauge!(SHARING, Unit::Count, "largest number of running nodes on the same host");
+    describe_gauge!(
+        SHARING,
+        Unit::Count,
+        "largest number of running nodes of one partition on the same host"
+    );
 }
 
 /// The replicas of a partition differ.
@@ -42,37 +72,60 @@ pub(crate) fn count_difference() {
     counter!(DIFFERING).increment(1);
 }
 
-/// Updates the metrics from the status of all replicas on this node, and the status of the cluster.
-pub(crate) fn sample(replicas: &[(PartitionId, GroupStatus)], cluster: &ClusterStatus) {
+/// Updates the metrics from the status of all replicas on this node.
+pub(crate) fn sample(replicas: &[(PartitionId, GroupStatus)]) {
     let mut count = 0;
     let mut leading = 0;
-    let mut leaderless = 0;
     let mut failed = 0;
     let mut queued = 0;
     let mut unapplied = 0;
     for (_, status) in replicas {
-        count += 1;
+        count += u32::from(status.replica.is_some());
         leading += u32::from(status.leadership.leading);
-        leaderless += u32::from(status.leadership.leader.is_none());
         failed += u32::from(status.failure.is_some() || status.damaged);
         queued += status.queued;
         unapplied += status.committed.saturating_sub(status.applied);
     }
     gauge!(REPLICAS).set(f64::from(count));
     gauge!(LEADING).set(f64::from(leading));
-    gauge!(LEADERLESS).set(f64::from(leaderless));
     gauge!(FAILED).set(f64::from(failed));
     gauge!(QUEUED).set(queued as f64);
     gauge!(UNAPPLIED).set(unapplied as f64);
+}
+
+/// Updates the metrics about the whole cluster.
+pub(crate) fn sample_cluster(
+    nodes: &BTreeMap<NodeId, NodeState>,
+    leaderless: usize,
+    gauges: ClusterGauges,
+) {
     for state in NodeState::ALL {
-        gauge!(NODES, "state" => state.label()).set(cluster.nodes_in(state).len() as f64);
+        gauge!(NODES, "state" => state.label())
+            .set(nodes.values().filter(|known| **known == state).count() as f64);
     }
-    gauge!(SHARING).set(nodes_sharing_host(&cluster.nodes) as f64);
+    for (state, count) in MoveState::ALL.into_iter().zip(gauges.moves) {
+        gauge!(MOVES, "state" => state.label()).set(count as f64);
+    }
+    gauge!(LEADERLESS).set(leaderless as f64);
+    gauge!(SHARING).set(gauges.sharing_host as f64);
+    gauge!(NO_SPARE_ROOM).set(f64::from(gauges.lacks_spare_room));
+    gauge!(BYTES).set(gauges.bytes as f64);
+}
+
+/// The largest number of replicas of a device partition on the same machine. Nodes without a common partition may share one.
+pub(crate) fn count_replicas_sharing_host(hub: &ClusterStatus) -> usize {
+    let partitions = hub.partitions.iter().skip(1);
+    partitions
+        .map(|partition| {
+            nodes_sharing_host(partition.wanted.iter().filter_map(|node| hub.node(*node)))
+        })
+        .max()
+        .unwrap_or(0)
 }
 
 /// The largest number of nodes on the same machine, as far as the operator named the machines.
-fn nodes_sharing_host(nodes: &[NodeStatus]) -> usize {
-    let hosts = nodes.iter().filter_map(|node| node.host.as_ref()).filter(|host| !host.is_empty());
+fn nodes_sharing_host<'a>(nodes: impl Iterator<Item = &'a NodeStatus> + Clone) -> usize {
+    let hosts = nodes.filter_map(|node| node.host.as_ref()).filter(|host| !host.is_empty());
     hosts
         .clone()
         .map(|host| hosts.clone().filter(|other| *other == host).count())
@@ -96,7 +149,7 @@ mod tests {
         ] {
             let nodes = hosts
                 .map(|host| NodeStatus { host: host.map(String::from), ..NodeStatus::default() });
-            assert_eq!(nodes_sharing_host(&nodes), expected, "{hosts:?}");
+            assert_eq!(nodes_sharing_host(nodes.iter()), expected, "{hosts:?}");
         }
     }
 }

@@ -6,28 +6,31 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use arc_swap::ArcSwap;
 use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_api::replies::Json;
-use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_api::replies::cluster::{ClusterStatus, Moves, NodeState};
 use ironhub_api::wire;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::ReplicaState;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
+use ironhub_domain::blob::file::FileLayout;
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_peer::Peers;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use super::admin::monitor::NodeMonitor;
+use super::admin::overview::Overview;
 use super::admin::status;
 use super::keys::Keyring;
 use super::members::MemberList;
 use super::members::identity::NodeFile;
 use super::members::membership::Membership;
-use super::peers::calls::{GetReport, LeaderStatus, ReplicaReport, Report};
+use super::peers::calls::{GetCluster, GetReport, LeaderStatus, ReadView, ReplicaReport, Report};
 use super::peers::handler::NodeCall;
 use super::peers::network::Neighbors;
+use super::replicas::survey::Survey;
+use super::replicas::table::PlacementTable;
 use super::replicas::{Replicas, files};
 use super::{backup, internal_error};
 use crate::blob::files::Files;
@@ -36,7 +39,7 @@ use crate::config::Config;
 use crate::hub::{Figures, LinkEntry};
 use crate::leader::blob_state::LeaseClock;
 use crate::leader::context::NodeCondition;
-use crate::links::{NodeReplies, ask_all};
+use crate::links::{Network as _, NodeReplies, ask_all};
 use crate::net::ClientMemory;
 use crate::net::tls::TicketKeys;
 
@@ -52,10 +55,10 @@ pub(crate) struct Cluster {
     keys: Arc<Keyring>,
     files: Arc<Files>,
     backups: backup::RunningBackups,
+    views: backup::OpenViews,
     monitor: NodeMonitor,
     hub: HubHandles,
-    /// The state of the cluster, as the leader knows it.
-    status: Arc<ArcSwap<ClusterStatus>>,
+    overview: Overview,
     is_stopping: AtomicBool,
 }
 
@@ -87,12 +90,18 @@ impl Cluster {
             replicas.clone(),
             neighbors.clone(),
         )?;
-        let status = Arc::<ArcSwap<_>>::default();
-        let nodes: BTreeSet<_> = members.known_members()?.nodes.into_keys().chain([node]).collect();
-        let ids = nodes.iter().copied().collect();
-        let files = files::open(&config, ids, replicas.clone(), neighbors.clone(), status.clone())
-            .context("opening the files of blobs")?;
         let mut hub = HubHandles::default();
+        let nodes: BTreeSet<_> = members.known_members()?.nodes.into_keys().chain([node]).collect();
+        let layout =
+            members.load()?.map_or_else(|| FileLayout::of(nodes), |(hub, _)| hub.file_layout());
+        let files = files::open(
+            &config,
+            layout,
+            replicas.clone(),
+            neighbors.clone(),
+            hub.link_entry.clone(),
+        )
+        .context("opening the files of blobs")?;
         hub.condition.memory = Arc::new(ClientMemory::new(config.memory_max));
         Ok(Self {
             config,
@@ -102,9 +111,10 @@ impl Cluster {
             keys,
             files,
             backups: backup::RunningBackups::new(),
+            views: backup::OpenViews::default(),
             monitor: NodeMonitor::new(metrics),
             hub,
-            status,
+            overview: Overview::default(),
             is_stopping: AtomicBool::new(false),
         })
     }
@@ -141,6 +151,10 @@ impl Cluster {
         &self.backups
     }
 
+    pub(super) fn views(&self) -> &backup::OpenViews {
+        &self.views
+    }
+
     pub(super) fn monitor(&self) -> &NodeMonitor {
         &self.monitor
     }
@@ -166,10 +180,14 @@ impl Cluster {
         if node == self.node() {
             return call.answer(self, node).await;
         }
-        let reply =
-            self.neighbors.peers()?.call(node, C::METHOD, wire::encode(&call).into(), C::TIME);
-        wire::decode(reply.await.map_err(|error| error.to_string())?)
-            .map_err(|error| error.to_string())
+        let peers = self.neighbors.peers()?;
+        let body = wire::encode(&call).into();
+        let reply = if C::METHOD == ReadView::METHOD {
+            peers.call_bulk(node, C::METHOD, body, C::TIME).await
+        } else {
+            peers.call(node, C::METHOD, body, C::TIME).await
+        };
+        wire::decode(reply.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
     }
 
     /// Calls all members.
@@ -209,31 +227,67 @@ impl Cluster {
         }
     }
 
-    /// The state that the other nodes copy from this one while it leads the system partition.
-    pub(super) fn leader_status(&self) -> LeaderStatus {
-        LeaderStatus {
-            cluster: Json(ClusterStatus::clone(&self.status())),
+    /// The state that another node copies from this one while it leads the system partition.
+    pub(super) fn leader_status(&self, node: NodeId) -> Result<LeaderStatus, String> {
+        Ok(LeaderStatus {
+            summary: Json(self.overview.summarize_for(node).ok_or("this node does not lead yet")?),
+            lease_clock: self.hub.lease_clock.now().map(|time| time.0),
+            figures: Json(self.monitor.newest()),
             time: clock::now().0,
-            backup: self.backups.ids().pop(),
+            backup: self.backups.newest(),
             clock_history: clock::history().map(|history| history.to_json()),
             ticket_keys: self.hub.tickets.current().iter().map(hex::encode).collect(),
-        }
+        })
     }
 
-    /// The state of the cluster as the leader told it last.
-    pub(super) fn status(&self) -> Arc<ClusterStatus> {
-        self.status.load_full()
+    pub(super) fn overview(&self) -> &Overview {
+        &self.overview
     }
 
-    pub(super) fn set_status(&self, status: ClusterStatus) {
-        self.status.store(Arc::new(status));
-    }
-
-    /// The state of the cluster as the leader told it last, with the leaders that this node knows now.
-    pub(super) fn current_status(&self) -> ClusterStatus {
-        let mut status = ClusterStatus::clone(&self.status.load());
+    /// The state of the cluster as the system leader knows it, with the leaders that this node knows now.
+    pub(super) async fn current_status(&self) -> ClusterStatus {
+        let mut status = ClusterStatus::clone(&*self.overview.current(self.fetch_status()).await);
         status::update_leaders(&mut status, &self.replicas.statuses());
         status
+    }
+
+    /// Asks the system leader, or all nodes if there is none.
+    async fn fetch_status(&self) -> Option<ClusterStatus> {
+        if let Some(leader) = self.replicas.leader()
+            && let Ok(Json(status)) = self.call(leader, GetCluster {}).await
+        {
+            return Some(status);
+        }
+        let (membership, _) = self.members.load().ok()??;
+        let (table, _) = PlacementTable::load(&**self.replicas.store()).ok()?;
+        let reports = self.reports(&membership).await;
+        let survey = Survey::new(&membership, &reports, self.replicas.device_partitions());
+        Some(status::cluster(false, &survey, &table, Moves::default()))
+    }
+
+    pub(super) fn node_states(&self) -> BTreeMap<NodeId, NodeState> {
+        let summary = self.overview.summary();
+        let state = |node| (node, summary.unusual.get(&node).copied().unwrap_or(NodeState::Up));
+        self.neighbors.others().iter().copied().chain([self.node()]).map(state).collect()
+    }
+
+    /// The partitions without a leader. A voter on this node knows it earlier than the system leader.
+    pub(super) fn list_leaderless(&self) -> Vec<PartitionId> {
+        let summary = self.overview.summary();
+        let leaderless = self.replicas.statuses().into_iter().filter(|(partition, status)| {
+            let is_reported = summary.leaderless.binary_search(partition).is_ok();
+            if status::has_vote(status) {
+                status.leadership.leader.is_none()
+                    && (is_reported
+                        || !summary.has_leader
+                        || summary.expected.binary_search(partition).is_ok())
+            } else {
+                is_reported
+                    || !summary.has_leader
+                        && (*partition == PartitionId::System || status.failure.is_some())
+            }
+        });
+        leaderless.map(|(partition, _)| partition).collect()
     }
 
     /// The condition of this node.
@@ -250,7 +304,9 @@ impl Cluster {
             starting: statuses.is_empty(),
             replicas: statuses
                 .iter()
-                .filter_map(|(partition, status)| report_replica(*partition, status))
+                .filter_map(|(partition, status)| {
+                    report_replica(&self.replicas, *partition, status)
+                })
                 .collect(),
             authority: self.keys.authority_id(),
             clock: clock.time.0,
@@ -263,13 +319,10 @@ impl Cluster {
             has_hub: self.hub.link_entry.is_open(),
             is_reluctant: statuses.iter().any(|(_, status)| status.reluctant)
                 || self.hub.condition.disk.check_telemetry().is_err(),
-            reachable: self.neighbors.list_steady(true),
-            unreachable: self.neighbors.list_steady(false),
+            unsteady: self.neighbors.list_steady(None),
+            unreachable: self.neighbors.list_steady(Some(false)),
             loses_large_packets: lossy,
-            leads: statuses
-                .iter()
-                .filter_map(|(partition, replica)| status::report_lead(*partition, replica))
-                .collect(),
+            file_layout: files.layout,
             lease_clock: self.hub.lease_clock.now().map(|time| time.0),
         }
     }
@@ -286,7 +339,11 @@ impl Cluster {
     }
 }
 
-fn report_replica(partition: PartitionId, status: &GroupStatus) -> Option<ReplicaReport> {
+fn report_replica(
+    replicas: &Replicas,
+    partition: PartitionId,
+    status: &GroupStatus,
+) -> Option<ReplicaReport> {
     ReplicaState::of(status).map(|replica| ReplicaReport {
         partition,
         replica: replica.id.0,
@@ -294,7 +351,18 @@ fn report_replica(partition: PartitionId, status: &GroupStatus) -> Option<Replic
         damaged: replica.is_damaged,
         partly_damaged: replica.is_partly_damaged,
         empty: replica.is_empty,
-        fetching: !status::has_caught_up(status),
-        is_complete: status.leadership.is_complete,
+        term: status.leadership.term,
+        applied: status.applied,
+        leader: status.leadership.leader,
+        voters: status.members.voters.iter().map(|voter| voter.0).collect(),
+        learners: status
+            .members
+            .learners
+            .iter()
+            .filter(|_| status.leadership.leading)
+            .map(|learner| learner.0)
+            .collect(),
+        lead: status::report_lead(status, || replicas.estimate_bytes(partition)),
+        fetched_bytes: replicas.moves().map_or(0, |moves| moves.fetched_bytes(partition.group())),
     })
 }

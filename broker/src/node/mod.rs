@@ -9,6 +9,7 @@ mod members;
 mod peers;
 mod process;
 mod replicas;
+mod rounds;
 mod runner;
 mod start;
 mod tasks;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 use actix_rt::System;
 use anyhow::Context;
+use futures_util::FutureExt;
 use ironhub_cluster::partition::NodeError;
 use ironhub_cluster::storage::StorageError;
 use ironhub_domain::HubError;
@@ -62,6 +64,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     process::data_dir::open(&config.data_dir)?;
     let _lock = process::storage::lock(&config.data_dir)?;
     backup::restore::check_complete(&config.data_dir)?;
+    let is_removed = members::removal::clear_if_marked(&config.data_dir)?;
     members::identity::check_format(&config.data_dir)?;
     let prometheus = metrics::install()?;
     crate::frontends::describe_metrics();
@@ -71,12 +74,13 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     // Bind first, so that an occupied port is reported immediately. Connections are accepted later.
     let listeners = Arc::new(Listeners::bind(&config.listeners)?);
     let (drain, draining) = tokio::sync::watch::channel(false);
-    let admin = Arc::new(Admin::default());
+    let admin = Arc::new(Admin::new(is_removed));
     let ready = admin.clone();
-    let status = admin.clone();
+    let (status, leaderless) = (admin.clone(), admin.clone());
     listeners.serve_admin(Arc::new(AdminContext {
         not_ready: Box::new(move || ready.not_ready()),
-        cluster: Box::new(move || status.status()),
+        leaderless: Box::new(move || leaderless.list_leaderless()),
+        cluster: Box::new(move || Box::pin(status.clone().status())),
         metrics: prometheus.clone(),
         ca_file: config.data_dir.join("ca.pem"),
         draining,
@@ -108,7 +112,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             return Ok(());
         }
     };
-    let start::Started { node, cluster, port, mut runner } = started;
+    let start::Started { node, cluster, port, members, mut runner } = started;
     let files = runner.environment.files.clone();
     let awaits_contact = is_reachable && cluster.members().has_one_voter();
     let serving = async {
@@ -125,7 +129,13 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             None => std::future::pending().await,
         }
     };
+    let mut is_dismissed = false;
     let failure = tokio::select! {
+        () = members::removal::wait(&cluster, &members) => {
+            tracing::info!("the hub has removed this node");
+            is_dismissed = true;
+            None
+        }
         signal = &mut signal => {
             signal.context("waiting for signals")?;
             // Not after a failure, because the process may then start again.
@@ -152,11 +162,18 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     drop(port);
     // This thread runs the connections to the collector in the meantime.
     let _ = tokio::task::spawn_blocking(ironhub_traces::finish).await;
+    if is_dismissed {
+        members::removal::mark(&config.data_dir)?;
+        // The operator may have stopped the node while it closed its connections.
+        return if signal.now_or_never().is_some() { Ok(()) } else { restart() };
+    }
     // Not if the operator stops the node, or if its disk is gone.
     if failure.is_some()
         && is_intact
         && let Some(NodeError::Storage(StorageError::Damaged(_))) = node.failure().as_deref()
     {
+        // A database with damaged files is rebuilt when it is opened.
+        tracing::error!("the state of this node is damaged; starting again to rebuild it");
         return restart();
     }
     match failure.or_else(|| node.failure().map(|error| error.to_string())) {
@@ -175,10 +192,8 @@ async fn retry_addresses(listeners: Arc<Listeners>, config: Arc<Config>) {
     }
 }
 
-/// Starts this program again in the same process. A database with damaged files is rebuilt when it is opened, and nobody may be there who
-/// starts a node that has ended.
+/// Starts this program again in the same process. Nobody may be there who starts a node that has ended.
 fn restart() -> anyhow::Result<()> {
-    tracing::error!("the state of this node is damaged; starting again to rebuild it");
     let program = std::env::current_exe().context("looking for this program")?;
     Err(Command::new(program).args(std::env::args_os().skip(1)).exec()).context("starting again")
 }

@@ -22,9 +22,10 @@ use super::members::identity;
 use super::members::identity::NodeFile;
 use super::members::membership::Membership;
 use super::process::storage;
+use super::replicas::survey::Survey;
 use super::replicas::{comparison, leader_log};
 use super::runner::Runner;
-use super::tasks;
+use super::{rounds, tasks};
 use crate::clock;
 use crate::config::{ClusterConfig, Config, ListenAddr};
 use crate::frontends::Listeners;
@@ -38,6 +39,8 @@ pub(super) struct Started {
     pub(super) node: Arc<Node<PartitionMachine>>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) port: Option<ClusterPort>,
+    /// The members that the cluster port accepts.
+    pub(super) members: watch::Sender<Arc<Members>>,
     pub(super) runner: Runner,
 }
 
@@ -95,16 +98,16 @@ pub(super) async fn start(
 
     start_guard(&config, &cluster, node.clone(), prometheus);
     actix_rt::spawn(super::admin::monitor::run(cluster.clone()));
-    actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender));
+    actix_rt::spawn(tasks::follow_members(cluster.clone(), members_sender.clone()));
     actix_rt::spawn(tasks::announce(cluster.clone(), place.clone(), admin.may_be_ready.clone()));
-    actix_rt::spawn(tasks::watch_cluster(cluster.clone()));
+    actix_rt::spawn(rounds::run(cluster.clone()));
     actix_rt::spawn(super::members::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
     actix_rt::spawn(cluster.files().clone().run(clock::sleep_aligned));
     actix_rt::spawn(leader_log::run(cluster.replicas().partitions()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
-    Ok(Started { node, cluster, port, runner })
+    Ok(Started { node, cluster, port, members: members_sender, runner })
 }
 
 fn start_port(
@@ -156,7 +159,13 @@ fn report_lost_data(cluster: &Cluster, (address, zone): &(String, String)) {
     if status::report_lost_data(&statuses) {
         let nodes = Membership::of_founder(cluster.node(), address.clone(), zone.clone());
         let reports = BTreeMap::from([(cluster.node(), cluster.report())]);
-        cluster.set_status(status::cluster(false, &nodes, &reports, &statuses));
+        let survey = Survey::new(&nodes, &reports, cluster.replicas().device_partitions());
+        cluster.overview().set_fetched(status::cluster(
+            false,
+            &survey,
+            &Default::default(),
+            Default::default(),
+        ));
     }
 }
 
@@ -175,7 +184,13 @@ fn start_guard(
         cluster.hub().condition.clone(),
         node,
         move || {
-            metrics::partitions::sample(&cluster.replicas().statuses(), &cluster.status());
+            metrics::partitions::sample(&cluster.replicas().statuses());
+            let gauges = cluster.overview().summary().gauges;
+            metrics::partitions::sample_cluster(
+                &cluster.node_states(),
+                cluster.list_leaderless().len(),
+                gauges,
+            );
             prometheus.run_upkeep();
         },
     ));

@@ -11,7 +11,7 @@ use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{IdentityId, PartitionId};
-use ironhub_domain::partition::{EventLog, RestoreTime, Stream};
+use ironhub_domain::partition::{EventLog, RestoreTime, Stream, TrimMark};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
 
@@ -52,6 +52,19 @@ pub(crate) fn measure(view: &dyn StateView, partitions: u32) -> Result<Totals, S
     Ok(totals)
 }
 
+/// Whether a partition has ever had a container.
+pub(crate) fn has_blobs(
+    view: &dyn StateView,
+    partition: PartitionId,
+) -> Result<bool, StorageError> {
+    Ok(view.read(&keys::blobs::lease_clock(partition))?.is_some())
+}
+
+/// The partition to which a row belongs.
+pub(crate) fn partition_of(key: &[u8]) -> Option<PartitionId> {
+    keys::partition_of(key)
+}
+
 /// Returns the files of a [shard](FileId::shard) in a partition.
 pub(crate) fn read_files(
     view: &dyn StateView,
@@ -78,6 +91,21 @@ pub(crate) fn is_key_of_hub(key: &[u8], partitions: u32) -> bool {
 
 pub(crate) fn document_key(kind: DocumentKind, id: &str) -> Vec<u8> {
     keys::document(SYSTEM, kind, id).bytes
+}
+
+/// The changes after which all event logs look as if the retention had deleted their events.
+pub(crate) fn empty_event_logs(
+    view: &dyn StateView,
+    partitions: u32,
+) -> Result<Vec<Change>, StorageError> {
+    let mut changes = Vec::new();
+    for partition in PartitionId::devices(partitions) {
+        for (stream, mut log) in read_event_logs(view, partition)? {
+            log.trim(TrimMark { stream, sequence: log.next_sequence, offset: log.next_offset });
+            changes.push(put(keys::event_log(partition, stream), &log));
+        }
+    }
+    Ok(changes)
 }
 
 /// Raises every counter that clients see, so that no number or ETag is issued twice. Passes the changed rows to `write`.

@@ -45,7 +45,9 @@ impl<F: Fn(PartitionId) -> bool + Send + Sync + 'static> StateView for GuardedSt
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
         self.check(keys.start)?;
-        self.store.scan_in(direction, area, keys, visit)
+        self.store.scan_in(direction, area, keys.clone(), visit)?;
+        // The replica may have been removed in the meantime.
+        self.check(keys.start)
     }
 }
 

@@ -209,6 +209,9 @@ impl StateMachine for PartitionMachine {
             let (first_sequence, value) = row.finish();
             tx.put_event(keys::event_row(self.partition, stream, first_sequence), value);
         }
+        for deleted in before.others.keys().filter(|stream| self.logs.get(**stream).is_none()) {
+            self.watermarks.publish(self.partition, *deleted, EventLog::default());
+        }
         for (stream, log) in self.logs.iter() {
             if before.get(stream) != Some(log) {
                 tx.put(keys::event_log(self.partition, stream).bytes, log.encode());

@@ -21,11 +21,13 @@ use super::record_source::{RecordSource, decode};
 
 pub use blobs::{
     blob, blob_container, blob_containers, blob_with_content, deleted_blob_containers, file,
-    file_ids, has_files, lease_clock, staged_block, staged_blocks, visit_blobs, visit_stagings,
+    file_lengths, has_files, lease_clock, staged_block, staged_blocks, visit_blobs, visit_stagings,
 };
-pub use c2d::{c2d_due, c2d_message, c2d_queue, count_c2d_queued, notices, session, uploads};
+pub use c2d::{
+    c2d_due, c2d_message, c2d_queue, count_c2d_queued, deleted_notices, notices, session, uploads,
+};
 pub use document::{count_documents, cursor, document, document_in, documents, visit_documents};
-pub use ids::AppliedIds;
+pub use ids::{has_similar_configuration, has_similar_id};
 pub(super) use jobs::decode_row as decode_device_job;
 pub use jobs::{
     device_job, job_counts, jobs_after, visit_all_device_jobs, visit_device_jobs,

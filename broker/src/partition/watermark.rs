@@ -113,6 +113,18 @@ impl Watermarks {
         })
     }
 
+    /// The size of the events in all logs of a partition.
+    pub(crate) fn sum_bytes(&self, partition: PartitionId) -> u64 {
+        let Some(watermarks) = self.partitions.get(partition.index()) else { return 0 };
+        watermarks
+            .others
+            .lock()
+            .values()
+            .chain([&watermarks.built_in])
+            .map(|log| log.borrow().bytes())
+            .sum()
+    }
+
     /// Called by the state machine when the state with these counters can be read.
     pub(super) fn publish(&self, partition: PartitionId, stream: Stream, log: EventLog) {
         let Some(watermarks) = self.partitions.get(partition.index()) else { return };

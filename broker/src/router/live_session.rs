@@ -32,6 +32,8 @@ pub(super) struct LiveSession {
     pub(super) sink: Arc<dyn SessionSink>,
     /// At a shutdown, AMQP ends its sessions itself, together with their connection.
     pub(super) is_amqp: bool,
+    /// Its connection belongs to an adapter, and does not end with it.
+    pub(super) is_adapter: bool,
     pub(super) inner: Mutex<Inner>,
 }
 
@@ -78,7 +80,7 @@ impl LiveSession {
     pub(super) fn new(
         route: Arc<PartitionSessions>,
         sink: Arc<dyn SessionSink>,
-        is_amqp: bool,
+        protocol: &str,
     ) -> Arc<Self> {
         let inner = Inner {
             state: None,
@@ -91,7 +93,13 @@ impl LiveSession {
             closed: None,
             is_released: false,
         };
-        Arc::new(Self { route, sink, is_amqp, inner: Mutex::new(inner) })
+        Arc::new(Self {
+            route,
+            sink,
+            is_amqp: protocol == "amqp",
+            is_adapter: protocol == "gateway",
+            inner: Mutex::new(inner),
+        })
     }
 
     /// One attempt to log in at a leader.

@@ -31,20 +31,25 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
 use ironhub_api::replies::status::HealthReport;
+use ironhub_api::requests::reads::IsRegistered;
+use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{Authority, CredentialMark, IdSpace, PolicySet, RegisteredIds};
+use ironhub_domain::auth::{Authority, CredentialMark, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::provisioning::{Hubs, LinkedHub};
 use ironhub_domain::routing::EndpointKind;
+use parking_lot::Mutex;
+use rand::seq::SliceRandom;
 use tokio::sync::watch;
+use tokio::task::AbortHandle;
 
 use self::request::{ConnectRequest, EdgeDeviceLogin};
 use self::route::PartitionSessions;
 use self::waiting_room::WaitingRoom;
 use crate::config::LiveSettings;
-use crate::device_log::Report;
+use crate::device_log::{self, Report, Standing};
 pub use crate::leader::HubState;
 use crate::leader::event_source::Cursor;
 use crate::leader::{Answer, Leader};
@@ -61,6 +66,8 @@ pub struct Router {
     /// One for each device partition.
     routes: Arc<Vec<Arc<PartitionSessions>>>,
     waiting_room: Arc<WaitingRoom>,
+    /// The task of [`Router::shed_connections`].
+    shedding: Arc<Mutex<Option<AbortHandle>>>,
     #[cfg(test)]
     pub(crate) probe: Option<probe::Probe>,
 }
@@ -77,6 +84,7 @@ impl Router {
         Self {
             routes: Arc::new(routes.collect()),
             waiting_room: Arc::new(WaitingRoom::new(leader.partition_count())),
+            shedding: Arc::default(),
             leader,
             #[cfg(test)]
             probe: None,
@@ -147,6 +155,33 @@ impl Router {
         &self.routes[self.leader.state().partition_of(&identity.device).device_index()]
     }
 
+    /// Begins to close `count` random connections of devices, so that they move to other nodes, and ends an earlier such call. Returns
+    /// the number that this node can close.
+    pub(crate) fn shed_connections(&self, count: usize, per_second: u32) -> usize {
+        let sessions = self
+            .routes
+            .iter()
+            .flat_map(|route| route.sessions())
+            .filter(|session| !session.is_adapter);
+        let mut chosen = Vec::from_iter(sessions.map(|session| Arc::downgrade(&session)));
+        chosen.shuffle(&mut rand::rng());
+        chosen.truncate(count);
+        let count = chosen.len();
+        let task = tokio::spawn(async move {
+            let mut turns = tokio::time::interval(Duration::from_secs(1) / per_second.max(1));
+            for session in chosen {
+                turns.tick().await;
+                let Some(session) = session.upgrade() else { continue };
+                if session.is_amqp {
+                    session.sink.close(CloseReason::Rebalanced);
+                }
+                session.stop();
+            }
+        });
+        self.shedding.lock().replace(task.abort_handle()).inspect(AbortHandle::abort);
+        count
+    }
+
     /// Asks all sessions of this node to end, because it stops. With `pace`, each session works until its turn.
     /// AMQP ends its sessions itself then.
     pub async fn close_sessions(&self, pace: Option<&GradualClose>) {
@@ -211,43 +246,63 @@ impl Router {
     pub(crate) fn watch_documents(&self, kind: DocumentKind) -> watch::Receiver<u64> {
         self.leader.state().watch_documents(kind)
     }
+}
 
-    /// Whether a device is in the registry, as far as this node has applied it.
-    pub(crate) fn is_registered(&self, device: &DeviceId) -> bool {
-        self.leader.logins().is_registered(device)
+/// Questions to the leaders of devices without a session.
+impl Router {
+    /// Whether a device is in the registry. Only for the device log: it is false if the leader does not answer soon.
+    pub(crate) async fn is_registered(&self, device: &DeviceId) -> bool {
+        self.leader.try_call(IsRegistered { device: device.clone() }).await.unwrap_or(false)
     }
 
     /// Writes a report to the device log whose identity the client has not proved.
     pub(crate) fn record_claim(&self, report: Report) {
-        self.run_after_reply(|router| router.leader.logins().record_claim(report));
+        self.record_as(report, Standing::Claimed);
     }
 
-    /// Delays work for the device log that reads the registry, so that the time of a refusal does not reveal whether a
-    /// device exists. Drops the work if too much is waiting.
-    pub(crate) fn run_after_reply(&self, work: impl FnOnce(&Self) + Send + 'static) {
+    /// Writes a report to the device log, with this standing if its device is registered.
+    pub(crate) fn record_as(&self, report: Report, standing: Standing) {
+        self.find_registered(Vec::from_iter(report.identity.clone()), move |registered| {
+            device_log::add(
+                report,
+                if registered.is_empty() { Standing::Unknown } else { standing },
+            );
+        });
+    }
+
+    /// Passes the identities whose device is registered to `record`, after the reply to the client, so that the time of a refusal does
+    /// not reveal them. Passes none if too many searches are waiting.
+    pub(crate) fn find_registered(
+        &self,
+        identities: Vec<IdentityId>,
+        record: impl FnOnce(Vec<IdentityId>) + Send + 'static,
+    ) {
         static WAITING: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1024);
-        let Ok(permit) = WAITING.try_acquire() else { return };
+        let Ok(permit) = WAITING.try_acquire() else { return record(Vec::new()) };
         let router = self.clone();
         tokio::spawn(async move {
             tokio::task::yield_now().await;
-            work(&router);
+            let mut registered = Vec::new();
+            for identity in identities {
+                if router.is_registered(&identity.device).await {
+                    registered.push(identity);
+                }
+            }
+            record(registered);
             drop(permit);
         });
     }
 
     /// Whether a credential is still valid for `identity`: it is registered, and the device is enabled. `credential`
     /// comes from [`Connected`](request::Connected).
-    pub fn is_valid(&self, identity: &IdentityId, credential: CredentialMark) -> bool {
-        // The leader closes the session if the replica on this node cannot tell.
-        self.leader.logins().is_valid(identity, credential).unwrap_or(true)
-    }
-
-    /// Waits until [`Router::is_valid`] knows a credential that the leader has just accepted.
-    pub(crate) async fn wait_until_known(&self, identity: &IdentityId, credential: CredentialMark) {
-        if !self.is_valid(identity, credential) {
-            // After a failure, the client is disconnected later and logs in again.
-            let _ = self.leader.catch_up(self.route(identity).partition).await;
-        }
+    ///
+    /// Fails if the leader has not answered for 12 s. The caller must then end the access, with an error that clients retry.
+    pub async fn check_credential(
+        &self,
+        identity: &IdentityId,
+        credential: CredentialMark,
+    ) -> Result<bool, HubError> {
+        self.leader.logins().check_credential(identity, credential).await
     }
 }
 
@@ -258,7 +313,7 @@ impl Router {
         self.leader.has_facts()
     }
 
-    /// Runs the check of a token's scope. If it must look for similar ids, the replicas of this node catch up first.
+    /// Runs the check of a token's scope with the ids of all partitions.
     pub(crate) async fn check_with_ids(
         &self,
         check: impl Fn(&dyn RegisteredIds) -> Result<(), HubError>,
@@ -279,11 +334,6 @@ impl Router {
     /// The authority that issues the certificates of devices, if the hub has created it.
     pub(crate) fn device_issuer(&self) -> Option<Arc<DeviceIssuer>> {
         self.leader.provisioner().device_issuer()
-    }
-
-    /// Waits until the replicas of all device partitions on this node have every acknowledged change.
-    pub(crate) async fn catch_up_all(&self) -> Result<(), HubError> {
-        self.leader.catch_up_all().await
     }
 
     /// Gives the authority a new key, or else forgets its old certificate. Only on the node that leads the system partition.
@@ -311,9 +361,9 @@ impl Router {
         self.leader.inspector().endpoint_health(name).await
     }
 
-    /// Whether the hub has ever stored a message, as far as this node has applied it.
-    pub(crate) fn has_messages(&self) -> bool {
-        self.leader.inspector().has_messages()
+    /// Whether any of the partitions that answer has ever stored a message.
+    pub(crate) async fn has_messages(&self) -> bool {
+        self.leader.inspector().has_messages().await
     }
 
     /// The name, the event log and the kind of each endpoint. The built-in one comes first.
@@ -353,11 +403,5 @@ impl Router {
         partition: PartitionId,
     ) -> Arc<Cursor> {
         self.leader.state().cursors.open(stream, group, partition)
-    }
-}
-
-impl RegisteredIds for Router {
-    fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
-        self.leader.has_other(space, text, except)
     }
 }

@@ -123,6 +123,8 @@ impl Router {
             return Err(RefusalCause::TurnedOff.because("provisioning.enabled is false"));
         }
         let guess = self.leader.provisioner().guess_enrollment(id);
+        let has_replica = guess.is_ok();
+        let guess = guess.ok().flatten();
         let is_search = guess.is_none() && credentials.token.is_some();
         let source =
             credentials.client.filter(|_| is_search).map(|client| Source::of(client.address.ip()));
@@ -131,9 +133,13 @@ impl Router {
         }
         let result =
             self.leader.provisioner().check_applicant(id_scope, id, credentials, guess.as_ref());
-        if let Some(source) = source.filter(|_| result.is_err()) {
-            self.waiting_room.suspects.note_refusal(source, Instant::now());
-        }
+        let note_refusal = |is_refused| {
+            if let Some(source) = source.filter(|_| is_refused) {
+                self.waiting_room.suspects.note_refusal(source, Instant::now());
+            }
+        };
+        // Without a replica, the token may belong to an individual enrollment.
+        note_refusal(has_replica && result.is_err());
         if result.is_ok() && !must_be_current {
             return result;
         }
@@ -148,7 +154,7 @@ impl Router {
             Some(timeout(RETRY_TIME_MAX, lookups.acquire()).await)
         };
         let _turn = turn.transpose().map_err(|_| RefusalCause::Unavailable.because(why))?;
-        match self.call(compare).await? {
+        let result = match self.call(compare).await? {
             (true, _) => result,
             (false, current) => self.leader.provisioner().check_applicant(
                 id_scope,
@@ -156,7 +162,9 @@ impl Router {
                 credentials,
                 current.as_ref(),
             ),
-        }
+        };
+        note_refusal(!has_replica && result.is_err());
+        result
     }
 
     /// Waits until a token from this address may be tried with the keys of all groups.

@@ -64,7 +64,7 @@ impl DeviceSession {
         let ConnectRequest { identity, credentials, start, model_id, protocol, sink } = request;
         let received = clock::hub_time();
         let request = OpenSession { identity, credentials, start, model_id, adapter, received };
-        let live = Ending(LiveSession::new(route.clone(), sink, protocol == "amqp"));
+        let live = Ending(LiveSession::new(route.clone(), sink, protocol));
         let opened = async {
             if let Err(error) = route.leader.check_admits_sessions() {
                 let OpenSession { identity, credentials, .. } = &request;

@@ -29,6 +29,12 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /cluster/files/{}/verify
          POST /cluster/nodes/{}/drain
          POST /cluster/nodes/{}/undrain
+         POST /cluster/nodes/{}/remove
+         POST /cluster/nodes/{}/keep
+         POST /cluster/resize/{}
+         POST /cluster/moves/pause
+         POST /cluster/moves/resume
+         POST /cluster/connections/rebalance
          POST /cluster/partitions/{}/transfer/{}
          POST /cluster/partitions/{}/verify
          DELETE/PUT /consumerGroups/{}

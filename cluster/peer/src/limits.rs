@@ -75,8 +75,8 @@ pub(crate) const TURN_READ_BYTES_MAX: usize = 4 << 20;
 /// A connection that was opened on demand ends after one to two times this without traffic.
 pub(crate) const IDLE_TIME: Duration = Duration::from_secs(30);
 
-/// Largest body of a call or of its result.
-pub const CALL_BYTES_MAX: usize = 4 << 20;
+/// Largest body of a call or of its result. The largest row of events must fit, for backups.
+pub const CALL_BYTES_MAX: usize = 6 << 20;
 /// Calls to one node at the same time. Further calls wait.
 pub const CALLS_MAX: usize = 64;
 

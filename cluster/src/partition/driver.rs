@@ -383,7 +383,11 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
         let is_complete = self.engine.has_sent_heartbeats();
         let mut lag = 0;
         for (group, status) in self.engine.take_statuses() {
-            lag = status.lag.iter().filter_map(|(_, lag)| *lag).fold(lag, u64::max);
+            // A replica that moves to another node lags for as long as that takes.
+            let voters = status.lag.iter().filter(|(replica, _)| {
+                status.members.voters.iter().any(|voter| voter.node() == replica.node())
+            });
+            lag = voters.filter_map(|(_, lag)| *lag).fold(lag, u64::max);
             let view = self.views.of(group);
             // It also changes without an entry: at the start, and when the replica is replaced.
             publish_if_changed(&view.applied, status.applied);

@@ -23,8 +23,8 @@ use super::leader_transfer::LeaderTransfer;
 use super::leadership::ElectionTimeout;
 use super::limits::{
     APPEND_BYTES_MAX, APPENDS_INFLIGHT_MAX, APPLY_BYTES_MAX, ELECTION_TICKS_MIN,
-    ELECTION_TICKS_SPREAD, HEARTBEAT_TICKS, LEASE_TICKS, RELUCTANT_TICKS, TAIL_BYTES_MAX,
-    UNAPPLIED_BYTES_MAX,
+    ELECTION_TICKS_SPREAD, HEARTBEAT_TICKS, LEASE_TICKS, RELUCTANT_TICKS, SNAPSHOT_LAG_MIN,
+    TAIL_BYTES_MAX, UNAPPLIED_BYTES_MAX,
 };
 use super::logger::raft_logger;
 use super::membership::Membership;
@@ -290,6 +290,14 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
     }
 
+    /// The entries that a replica lacks. A short log can stand for much data, for example after a restore.
+    pub(super) fn lag_of(&self, peer: &raft::Progress) -> u64 {
+        let log = &self.raft.raft.raft_log;
+        let lag = log.last_index().saturating_sub(peer.matched);
+        let needs_snapshot = peer.matched == 0 || peer.matched + 1 < log.first_index();
+        if needs_snapshot { lag.max(SNAPSHOT_LAG_MIN) } else { lag }
+    }
+
     pub(crate) fn status(&self) -> GroupStatus {
         let raft = &self.raft.raft;
         let last = raft.raft_log.last_index();
@@ -298,7 +306,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             others
                 .map(|(id, peer)| {
                     let is_active = self.activity.is_active(*id, self.ticks);
-                    (ReplicaId(*id), is_active.then(|| last.saturating_sub(peer.matched)))
+                    (ReplicaId(*id), is_active.then(|| self.lag_of(peer)))
                 })
                 .collect()
         } else {

@@ -103,7 +103,6 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if raft.lead_transferee.is_some() || !self.members.has_peers(self.replica) {
             return;
         }
-        let last = raft.raft_log.last_index();
         let mut successors: Vec<_> = self
             .members
             .voters
@@ -111,7 +110,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             .filter(|voter| **voter != self.replica && !self.leader_transfer.tried.contains(voter))
             .filter_map(|voter| {
                 let progress = raft.prs().get(voter.0).filter(|peer| peer.recent_active)?;
-                let lag = last.saturating_sub(progress.matched);
+                let lag = self.lag_of(progress);
                 let report = peers.report(voter.node());
                 let is_fit = reason.permits(report, peers.is_stable(voter.node()));
                 // Prefers nodes that are not reluctant, then the smallest lag, then the fewest led groups.

@@ -89,6 +89,8 @@ pub const TAILS_KEPT_BYTES: usize = 64 << 20;
 pub const TAIL_BYTES_MAX: usize = 64 << 20;
 /// Entries that a replica may lag behind the leader when it becomes a voter.
 pub const PROMOTION_LAG_MAX: u64 = 256;
+/// Entries by which a replica counts as behind while it needs a snapshot: too many to vote, to lead, or to let another node stop.
+pub const SNAPSHOT_LAG_MIN: u64 = 4096;
 
 /// Log bytes of a node after which the state is flushed, so that the log can be compacted.
 pub const FLUSH_BYTES: u64 = 256 << 20;

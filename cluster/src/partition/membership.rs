@@ -142,9 +142,8 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     }
 
     fn has_caught_up(&self, replica: ReplicaId) -> bool {
-        let last = self.raft.raft.raft_log.last_index();
         self.raft.raft.prs().get(replica.0).is_some_and(|progress| {
-            progress.recent_active && progress.matched + PROMOTION_LAG_MAX >= last
+            progress.recent_active && self.lag_of(progress) <= PROMOTION_LAG_MAX
         })
     }
 

@@ -72,7 +72,7 @@ pub use output::{
 };
 pub use poll_schedule::{PollSchedule, WorkTurn};
 pub use rollback::LogPosition;
-pub use snapshot::{SnapshotConfig, SnapshotOutput, Snapshots};
+pub use snapshot::{IncomingMoves, SnapshotConfig, SnapshotOutput, Snapshots};
 pub use ticks::until_aligned;
 pub use transport::{
     Envelope, HubId, MessageKind, NoPeers, NodeReport, PeerMessage, Sender, Transport,

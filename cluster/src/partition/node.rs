@@ -19,7 +19,7 @@ use super::handle::{EventSender, Inbox, PartitionHandle, Views, WAKES_NEVER, upt
 use super::limits::{INBOX_INPUTS_MAX, SYNC_INTERVAL};
 use super::pacing::Pacing;
 use super::poll_schedule::PollSchedule;
-use super::snapshot::{SnapshotConfig, Snapshots};
+use super::snapshot::{IncomingMoves, SnapshotConfig, Snapshots};
 use super::transport::{Envelope, MessageKind, Transport};
 use super::wakeup::Wakeup;
 use super::workers::{SnapshotMessage, flush_state, run_snapshots, write_log};
@@ -66,6 +66,7 @@ pub struct Node<M: StateMachine> {
     views: Arc<Views>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     failure: Failure,
+    moves: IncomingMoves,
 }
 
 impl<M: StateMachine> Node<M> {
@@ -129,7 +130,8 @@ impl<M: StateMachine> Node<M> {
         // it.
         driver.publish_statuses();
         let failure: Failure = watch::Sender::new(None);
-        let running = Self { inbox, views, threads: Mutex::default(), failure };
+        let running =
+            Self { inbox, views, threads: Mutex::default(), failure, moves: snapshots.moves() };
         let writer_log = Arc::clone(&log);
         let writer_state = Arc::clone(&state);
         let writer_events = events_in.clone();
@@ -195,6 +197,11 @@ impl<M: StateMachine> Node<M> {
     /// Reports that the connection to a node broke. The groups that it leads start their elections sooner.
     pub fn on_disconnected(&self, node: NodeId) {
         let _ = self.inbox.events.try_send(Event::Disconnected(node));
+    }
+
+    /// Limits and measures the fetches of planned moves.
+    pub fn moves(&self) -> &IncomingMoves {
+        &self.moves
     }
 
     /// Sets whether the disk is nearly full; see [`Engine::set_storage_full`].

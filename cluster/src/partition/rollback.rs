@@ -167,7 +167,22 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.position_message_ticks += 1;
         if self.position_message_ticks >= POSITION_MESSAGE_TICKS {
             self.position_message_ticks = 0;
-            let replicas = self.groups().flat_map(|group| group.members.replicas());
+            // The oldest replicas may have moved away. A copy of the disk from after that must not count as newer than this run.
+            if self.removals.is_empty()
+                && !self.is_rolled_back
+                && !self.slots.iter().any(Slot::needs_replacement)
+            {
+                self.log.serial =
+                    self.slots.iter().filter_map(Slot::serial).min().unwrap_or(self.log.serial);
+            }
+            // Not between learners, because all nodes of a large hub are learners of the system partition.
+            let replicas = self.groups().flat_map(|group| {
+                let is_learner = |replica: &ReplicaId| group.members.learners.contains(replica);
+                group
+                    .members
+                    .replicas()
+                    .filter(move |other| !is_learner(&group.replica) || !is_learner(other))
+            });
             let mut nodes: Vec<NodeId> = replicas.map(|replica| replica.node()).collect();
             nodes.sort_unstable();
             nodes.dedup();

@@ -1,6 +1,6 @@
 //! Decides which node should lead which partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{GroupId, NodeId};
 
@@ -19,10 +19,8 @@ pub struct NodeCondition {
     pub can_lead: bool,
     /// It has been able to lead for a while. A node that comes and goes would otherwise pause devices each time.
     pub is_steady: bool,
-    /// It has an intact replica of every partition. Queries read them on the leader of group 0.
-    pub has_all_replicas: bool,
-    /// Nodes that it has reached for a while. Those whose state has just changed are in neither list.
-    pub reachable: Vec<NodeId>,
+    /// Nodes to which its connection has just opened or broken.
+    pub unsteady: Vec<NodeId>,
     /// Nodes that it has not reached for a while.
     pub unreachable: Vec<NodeId>,
 }
@@ -69,13 +67,15 @@ pub struct Move {
 /// Returns the next transfers. Repeated calls end with no leader on a node that must not lead, as far as there are
 /// successors, and with numbers of leaders that differ by at most one.
 pub fn balance(nodes: &[NodeCondition], leads: &[Lead]) -> Vec<Move> {
-    let mut plan = Plan { nodes, loads: BTreeMap::new(), moves: Vec::new() };
+    let by_id = nodes.iter().map(|condition| (condition.node, condition)).collect();
+    let mut plan =
+        Plan { nodes: by_id, cuts: count_cuts(nodes), loads: BTreeMap::new(), moves: Vec::new() };
     for lead in leads {
         *plan.loads.entry(lead.leader).or_default() += weight(lead);
     }
     for lead in leads {
         let Some(leader) = plan.condition(lead.leader) else { continue };
-        if let Some(reason) = plan.find_obstacle(leader, lead)
+        if let Some(reason) = plan.find_obstacle(leader)
             && let Some(to) = plan.choose_successor(lead, |_| true)
         {
             plan.add(lead, to, reason);
@@ -96,8 +96,27 @@ fn weight(lead: &Lead) -> usize {
     if lead.group == GroupId(0) { 1 } else { 2 }
 }
 
+/// For each running node that some nodes cannot reach, their number.
+fn count_cuts(nodes: &[NodeCondition]) -> BTreeMap<NodeId, usize> {
+    let mut cuts = BTreeMap::new();
+    nodes
+        .iter()
+        .flat_map(|node| &node.unreachable)
+        .for_each(|other| *cuts.entry(*other).or_default() += 1);
+    cuts.retain(|other, _| {
+        nodes.iter().any(|node| {
+            node.node != *other
+                && !node.unreachable.contains(other)
+                && !node.unsteady.contains(other)
+        })
+    });
+    cuts
+}
+
 struct Plan<'a> {
-    nodes: &'a [NodeCondition],
+    nodes: BTreeMap<NodeId, &'a NodeCondition>,
+    /// See [`count_cuts`].
+    cuts: BTreeMap<NodeId, usize>,
     /// The weights of the leaders of each node, after the moves.
     loads: BTreeMap<NodeId, usize>,
     moves: Vec<Move>,
@@ -105,20 +124,20 @@ struct Plan<'a> {
 
 impl Plan<'_> {
     fn condition(&self, node: NodeId) -> Option<&NodeCondition> {
-        self.nodes.iter().find(|condition| condition.node == node)
+        self.nodes.get(&node).copied()
     }
 
     fn load(&self, node: NodeId) -> usize {
         self.loads.get(&node).copied().unwrap_or(0)
     }
 
-    /// Why a node must not lead this partition.
-    fn find_obstacle(&self, node: &NodeCondition, lead: &Lead) -> Option<MoveReason> {
-        let is_running =
-            |other: &NodeId| self.nodes.iter().any(|condition| condition.reachable.contains(other));
-        if !node.can_lead || lead.group == GroupId(0) && !node.has_all_replicas {
+    /// Why a node must not lead. Both ends of a cut link stop leading, unless one of them has more cut links than the other.
+    fn find_obstacle(&self, node: &NodeCondition) -> Option<MoveReason> {
+        let mut cuts = node.unreachable.iter().filter_map(|other| self.cuts.get(other));
+        let own = cuts.clone().count();
+        if !node.can_lead {
             Some(MoveReason::Unfit)
-        } else if node.unreachable.iter().any(is_running) {
+        } else if cuts.any(|of_other| *of_other <= own) {
             Some(MoveReason::Unreachable)
         } else {
             None
@@ -132,9 +151,8 @@ impl Plan<'_> {
         is_wanted: impl Fn(&NodeCondition) -> bool,
     ) -> Option<NodeId> {
         let successors = lead.successors.iter().filter_map(|node| self.condition(*node));
-        let fit = successors.filter(|condition| {
-            self.find_obstacle(condition, lead).is_none() && is_wanted(condition)
-        });
+        let fit = successors
+            .filter(|condition| self.find_obstacle(condition).is_none() && is_wanted(condition));
         fit.map(|condition| condition.node).min_by_key(|node| (self.load(*node), *node))
     }
 
@@ -156,6 +174,40 @@ impl Plan<'_> {
             self.add(lead, to, MoveReason::Balance);
             movable.retain(|other| other.group != lead.group);
         }
+        if self.moves.is_empty() {
+            let loads = BTreeSet::from_iter(self.loads.values().copied());
+            let chain = loads.into_iter().rev().find_map(|load| self.find_chain(load, &movable));
+            chain
+                .into_iter()
+                .flatten()
+                .for_each(|(lead, to)| self.add(lead, to, MoveReason::Balance));
+        }
+    }
+
+    /// The shortest chain of moves from a node with this load to one with clearly less. In a large hub, these two often share no
+    /// partition.
+    fn find_chain<'l>(&self, load: usize, movable: &[&'l Lead]) -> Option<Vec<(&'l Lead, NodeId)>> {
+        let mut queue =
+            VecDeque::from_iter(self.nodes.keys().copied().filter(|node| self.load(*node) == load));
+        // The leadership that each node gets.
+        let mut gains: BTreeMap<NodeId, Option<&Lead>> =
+            queue.iter().map(|node| (*node, None)).collect();
+        while let Some(from) = queue.pop_front() {
+            for &lead in movable.iter().filter(|lead| lead.leader == from) {
+                while let Some(to) = self.choose_successor(lead, |node| {
+                    node.is_steady && !gains.contains_key(&node.node)
+                }) {
+                    if self.load(to) + weight(lead) < load {
+                        let back =
+                            |(lead, _): &(&Lead, NodeId)| Some((gains[&lead.leader]?, lead.leader));
+                        return Some(std::iter::successors(Some((lead, to)), back).collect());
+                    }
+                    gains.insert(to, Some(lead));
+                    queue.push_back(to);
+                }
+            }
+        }
+        None
     }
 
     /// The number of leaders that a node gains or loses.

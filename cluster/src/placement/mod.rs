@@ -1,12 +1,18 @@
 //! Places records in partitions, and replicas and leaders of partitions on nodes. Pure functions.
 
 mod balance;
+#[cfg(test)]
+mod model;
+mod plan;
 mod reconcile;
+mod schedule;
 
 use ironhub_ids::PartitionId;
 
 pub use balance::{Lead, Move, MoveReason, NodeCondition, balance};
+pub use plan::{NodeRole, PlannedNode, PlannedPartition, REPLICAS, plan, plan_system};
 pub use reconcile::{Action, NodeReplica, ReplicaState, reconcile};
+pub use schedule::{Holds, MoveCause, Obstacle, ReplicaMove, find_lost, schedule};
 
 /// Returns the device partition of a key. The hash must never change, because stored records are found through
 /// it: FNV-1a with 64 bits, and the finalizer of SplitMix64 so that short keys spread evenly.
@@ -15,11 +21,15 @@ pub fn partition_of(key: &[u8], partitions: u32) -> PartitionId {
     for byte in key {
         hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
     }
+    // The remainder is below `partitions`, so it fits.
+    PartitionId::Device((mix(hash) % u64::from(partitions.max(1))) as u32)
+}
+
+/// The finalizer of SplitMix64.
+fn mix(mut hash: u64) -> u64 {
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    hash ^= hash >> 31;
-    // The remainder is below `partitions`, so it fits.
-    PartitionId::Device((hash % u64::from(partitions.max(1))) as u32)
+    hash ^ (hash >> 31)
 }
 
 #[cfg(test)]

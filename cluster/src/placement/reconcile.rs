@@ -65,8 +65,13 @@ pub enum Action {
 /// progress.
 ///
 /// `wanted` has the nodes that should hold a replica, whether they are up or not: at most three, or five for groups
-/// with five voters. `nodes` has only nodes that are up and have reported their replica.
-pub fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica]) -> Vec<Action> {
+/// with five voters. The nodes in `standby` should have a replica without a vote. `nodes` has only nodes that are up and have reported their replica.
+pub fn reconcile(
+    status: &GroupStatus,
+    wanted: &[NodeId],
+    standby: &[NodeId],
+    nodes: &[NodeReplica],
+) -> Vec<Action> {
     let members = &status.members;
     let Some(leader) = status.replica else { return Vec::new() };
     // Before former replicas are deleted, every majority must include a voter that has the last change on disk.
@@ -74,16 +79,16 @@ pub fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica])
     if !status.leadership.leading || !members.outgoing.is_empty() || !is_settled {
         return Vec::new();
     }
-    let group = Group { status, wanted, nodes };
+    let group = Group { status, wanted, standby, nodes };
     let mut actions = Vec::new();
     let mut changes = group.voter_changes(leader);
     for learner in &members.learners {
-        if !group.should_keep(*learner) {
+        if !group.should_keep(*learner) && !group.is_standby(*learner) {
             changes.push(MemberChange::Remove(*learner));
         }
     }
     for NodeReplica { node, replica } in nodes {
-        let is_wanted = wanted.contains(node);
+        let is_wanted = wanted.contains(node) || standby.contains(node);
         match replica {
             None if is_wanted => actions.push(Action::Create(*node)),
             None => {}
@@ -110,6 +115,7 @@ pub fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica])
 struct Group<'a> {
     status: &'a GroupStatus,
     wanted: &'a [NodeId],
+    standby: &'a [NodeId],
     nodes: &'a [NodeReplica],
 }
 
@@ -125,6 +131,19 @@ impl Group<'_> {
     /// Whether a member should stay in the group.
     fn should_keep(&self, member: ReplicaId) -> bool {
         self.wanted.contains(&member.node()) && !self.is_lost(member)
+    }
+
+    fn is_standby(&self, member: ReplicaId) -> bool {
+        self.standby.contains(&member.node()) && !self.is_lost(member)
+    }
+
+    /// The change that takes the vote from a member.
+    fn retire(&self, voter: ReplicaId) -> MemberChange {
+        if self.is_standby(voter) {
+            MemberChange::AddLearner(voter)
+        } else {
+            MemberChange::Remove(voter)
+        }
     }
 
     /// Whether a member should stay in the group and has caught up.
@@ -164,14 +183,20 @@ impl Group<'_> {
             .copied()
             .filter(|voter| *voter != leader && !self.should_keep(*voter))
             .collect();
-        surplus.sort_by_key(|voter| !self.is_lost(*voter));
+        surplus.sort_by_key(|voter| {
+            (!self.is_lost(*voter), self.nodes.iter().any(|node| node.node == voter.node()))
+        });
+        // Otherwise the smaller group might not survive another failure.
+        let has_all_wanted = members.voters.iter().all(|voter| {
+            *voter == leader || !self.should_keep(*voter) || self.has_caught_up(*voter)
+        });
         let mut changes = Vec::new();
         for voter in surplus {
             if let Some(learner) = ready.next() {
                 changes.push(MemberChange::AddVoter(learner));
-                changes.push(MemberChange::Remove(voter));
-            } else if count > target {
-                changes.push(MemberChange::Remove(voter));
+                changes.push(self.retire(voter));
+            } else if count > target && has_all_wanted {
+                changes.push(self.retire(voter));
                 count -= 1;
             }
         }

@@ -94,7 +94,7 @@ impl<W: Workload> Sim<W> {
             NodeReplica { node, replica }
         });
         let nodes: Vec<NodeReplica> = reports.collect();
-        for action in reconcile(status, &wanted, &nodes) {
+        for action in reconcile(status, &wanted, &[], &nodes) {
             match action {
                 Action::Create(node) => {
                     let replica = ReplicaId::new(node, self.placement.next_serial);

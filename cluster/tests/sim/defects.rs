@@ -317,7 +317,7 @@ fn trusted_partial_state_is_noticed() {
 
 #[test]
 fn commitment_of_entries_that_differ_is_noticed() {
-    assert_noticed(Defect::CommitUnmatched, 20, random_faults, STATES_DIFFER);
+    assert_noticed(Defect::CommitUnmatched, 3, commits_at_a_deposed_leader, STATES_DIFFER);
 }
 
 #[test]

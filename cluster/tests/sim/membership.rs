@@ -25,6 +25,12 @@ fn voters(sim: &Cluster) -> Vec<ReplicaId> {
         .map_or(Vec::new(), |status| status.members.voters.clone())
 }
 
+fn await_learner(sim: &mut Cluster, replica: ReplicaId) {
+    until(sim, "the leader knows that the learner has caught up", |sim| {
+        sim.leader_status(GROUP).is_some_and(|status| status.lag.contains(&(replica, Some(0))))
+    });
+}
+
 #[test]
 fn new_replica_catches_up_and_then_votes() {
     let mut sim = with_spare(1);
@@ -37,11 +43,29 @@ fn new_replica_catches_up_and_then_votes() {
     sim.run_for(SECOND).unwrap();
     assert_eq!(voters(&sim).len(), 3);
     change(&mut sim, &[MemberChange::AddLearner(replica)]);
-    await_catch_up(&mut sim, &[NEW]);
+    await_learner(&mut sim, replica);
     change(&mut sim, &[MemberChange::AddVoter(replica)]);
     until(&mut sim, "four voters", |sim| voters(sim).len() == 4);
     acknowledge(&mut sim, 3);
     await_catch_up(&mut sim, &[NEW]);
+}
+
+/// Regression test: behind a short log, a replica without any data counted as close to the leader.
+#[test]
+fn replica_gets_no_vote_while_it_fetches_its_snapshot() {
+    let mut sim = with_spare(1);
+    sim.workload_mut().payload_bytes = 100_000;
+    acknowledge(&mut sim, 40);
+    let replica = ReplicaId::new(NEW, 1);
+    sim.create(NEW, GROUP, replica);
+    change(&mut sim, &[MemberChange::AddLearner(replica)]);
+    until(&mut sim, "the fetch begins", |sim| {
+        sim.status(NEW, GROUP).is_some_and(|status| status.fetching)
+    });
+    sim.isolate(NEW);
+    change(&mut sim, &[MemberChange::AddVoter(replica)]);
+    sim.run_for(SECOND).unwrap();
+    assert_eq!(voters(&sim).len(), 3);
 }
 
 #[test]
@@ -76,7 +100,7 @@ fn joint_change_survives_the_death_of_its_leader() {
         sim.create(NEW, GROUP, replica);
         sim.run_for(SECOND / 10).unwrap();
         change(&mut sim, &[MemberChange::AddLearner(replica)]);
-        await_catch_up(&mut sim, &[NEW]);
+        await_learner(&mut sim, replica);
         let old = leader(&sim);
         let gone = *voters(&sim).iter().find(|voter| voter.node() != old).unwrap();
         change(&mut sim, &[MemberChange::AddVoter(replica), MemberChange::Remove(gone)]);

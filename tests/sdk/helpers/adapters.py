@@ -11,7 +11,7 @@ from pathlib import Path
 import sas
 from hub import Hub, admin
 from hub_process import HubProcess
-from three_nodes import NODES, ThreeNodes
+from three_nodes import ThreeNodes
 from waiting import LIMIT, until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -51,10 +51,10 @@ def policy_metadata(hub, **options):
 
 
 def metric(name, **labels):
-    """Returns the value of a metric, or 0. With three nodes, returns their sum."""
+    """Returns the value of a metric, or 0. With several nodes, returns their sum."""
     name = name.replace(".", "_")
     total = 0.0
-    nodes = NODES if issubclass(Hub, ThreeNodes) else [HubProcess.address]
+    nodes = Hub.list_addresses() if issubclass(Hub, ThreeNodes) else [HubProcess.address]
     for line in "".join(admin("/metrics", node)[1] for node in nodes).splitlines():
         if line.startswith(name) and all(f'{label}="{value}"' in line for label, value in labels.items()):
             total += float(line.rsplit(" ", 1)[1])

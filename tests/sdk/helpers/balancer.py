@@ -69,9 +69,13 @@ class Balancer:
         rows = csv.DictReader(self.run("show stat").removeprefix("# ").splitlines())
         return [row for row in rows if row["svname"].startswith("node")]
 
-    def ready(self):
-        """Whether all ports use all nodes. haproxy notices up to 500 ms late that a node is ready."""
-        return all(row["status"] == "UP" for row in self.servers())
+    def ready(self, numbers=None):
+        """Whether all ports use all nodes, or these. haproxy notices up to 500 ms late that a node is ready."""
+        return all(
+            row["status"] == "UP"
+            for row in self.servers()
+            if not numbers or int(row["svname"].removeprefix("node")) in numbers
+        )
 
     def count_connections(self, number):
         """Returns the number of clients that a node got since the start."""

@@ -58,7 +58,23 @@ class ThreeNodeHub(HubFiles, ThreeNodes):
     pass
 
 
-class Hub(ThreeNodeHub if os.environ.get("IRONHUB_SDK_NODES") == "3" else OneNodeHub):
+class FiveNodeHub(ThreeNodeHub):
+    shape = "5"
+
+
+class EmptyNodeHub(ThreeNodeHub):
+    """Its fourth node holds no device partition, because moves are paused."""
+
+    shape = "3+1"
+
+
+class SelectedNodesHub(ThreeNodeHub):
+    """As many nodes as `tests/sdk/run --nodes` asks for."""
+
+    shape = os.environ.get("IRONHUB_SDK_NODES", "3")
+
+
+class Hub(SelectedNodesHub if os.environ.get("IRONHUB_SDK_NODES", "1") != "1" else OneNodeHub):
     """A hub of one node or, with `tests/sdk/run --nodes 3`, of three nodes behind a load balancer."""
 
 

@@ -1,8 +1,9 @@
-"""A hub of three nodes behind a load balancer, with the interface of a single process."""
+"""A hub of three or more nodes behind a load balancer, with the interface of a single process."""
 
 import json
 import os
 import secrets
+import subprocess
 from pathlib import Path
 
 from balancer import Balancer
@@ -14,13 +15,14 @@ NODES = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
 
 
 class Node(HubProcess):
-    """One node of a hub, on the default ports of its own address. `addresses` has the address of each node."""
+    """One node of a hub, on the default ports of its own address. `addresses` has the address of each node. The first
+    `founders` of them, by default all, are in the join list."""
 
-    def __init__(self, number, addresses, data, log, *flags, token, env=None):
+    def __init__(self, number, addresses, data, log, *flags, token, env=None, founders=None):
         self.number = number
         self.address = addresses[number]
         listeners = [f"--{name}-listen={self.address}:{port}" for name, port in LISTENERS.items()]
-        members = ",".join(f"{address}:{LISTENERS['cluster']}" for address in addresses.values())
+        members = ",".join(f"{address}:{LISTENERS['cluster']}" for address in list(addresses.values())[:founders])
         super().__init__(
             data,
             log,
@@ -71,45 +73,74 @@ class ThreeNodes:
 
     hostname = "localhost"
     partition = 0
+    # The number of nodes. With "+1", all clients use a further node that holds no device partition.
+    shape = "3"
 
     def __init__(self, data, log, *flags, env=None):
         self.data = Path(data)
         self.log = Path(log)
         self.ended = None
         # All nodes share the network of the tests, so that they can call the tests' servers on 127.0.0.1.
-        addresses = dict(enumerate(NODES, 1))
+        counts = [int(count) for count in self.shape.split("+")]
+        addresses = dict(enumerate(self.list_addresses(), 1))
         self.data.parent.mkdir(parents=True, exist_ok=True)
         token = write_token(self.data.parent)
         self.nodes = []
         for number in addresses:
             # The first node uses the directory that tests know as the hub's.
             suffix = "" if number == 1 else f"-node{number}"
-            node = Node(number, addresses, f"{self.data}{suffix}", f"{self.log}{suffix}", *flags, token=token, env=env)
+            node = Node(
+                number,
+                addresses,
+                f"{self.data}{suffix}",
+                f"{self.log}{suffix}",
+                *flags,
+                token=token,
+                env=env,
+                founders=counts[0],
+            )
             node.hostname = self.hostname
             self.nodes.append(node)
+        self.holders = self.nodes[: counts[0]]
         self.balancer = Balancer(self.data.parent, addresses.values())
+
+    @classmethod
+    def list_addresses(cls):
+        return [f"127.0.0.{11 + index}" for index in range(sum(map(int, cls.shape.split("+"))))]
 
     def start(self, wait=True):
         """Starts all nodes that do not run. With `wait`, any one node may fail or take the lead afterwards."""
         self.ended = None
         # A node that returns gets leaders only after 10 s, which is too long for tests with many kills.
         is_first_start = not any(node.alive() for node in self.nodes)
-        for node in self.nodes:
+        for node in self.holders:
             if not node.alive():
                 node.start(wait=False)
         self.balancer.start()
+        if self.holders != self.nodes:
+            self.start_empty_node(self.nodes[-1])
         if wait:
-            until(self.ready, lambda: f"three nodes are ready; their logs:\n{self.tail()}")
+            until(self.ready, lambda: f"the nodes are ready; their logs:\n{self.tail()}")
             self.until_replicated()
             if is_first_start:
                 self.until_spread()
         return self
 
+    def start_empty_node(self, node):
+        if not (node.data / "node.json").exists():
+            until(lambda: all(one.ready() for one in self.holders), lambda: f"three nodes are ready:\n{self.tail()}")
+            self.until_replicated()
+            subprocess.run([os.environ["IRONHUB_BIN"], "cluster", "pause-moves", "--data-dir", self.data], check=True)
+        if not node.alive():
+            node.start(wait=False)
+        for holder in self.holders:
+            self.balancer.exclude(holder.number)
+
     def ready(self):
         return all([node.ready() for node in self.nodes]) and leader(self.nodes) is not None and self.balancer.ready()
 
     def until_replicated(self):
-        """Waits until all nodes have a vote in all partitions. A new node is ready before it has its votes."""
+        """Waits until all partitions have their three voters. A new node is ready before it has its votes."""
         until(self.is_replicated, lambda: f"three votes in all partitions: {self.leading().status()}", 600)
 
     def is_replicated(self):
@@ -117,6 +148,7 @@ class ThreeNodes:
         return (
             status
             and all(node["state"] != "down" for node in status["nodes"])
+            and (status["moves"]["paused"] or not status["moves"]["replicas"])
             and all(len(one["replicas"]) == 3 and not one["changing"] for one in status["partitions"])
         )
 
@@ -125,7 +157,7 @@ class ThreeNodes:
 
     def is_spread(self):
         counts = self.count_leaders()
-        return counts and max(counts) - min(counts) <= 1
+        return counts and max(counts) - min(counts[: len(self.holders)]) <= 1
 
     def count_leaders(self, first=0):
         """Returns the number of partitions from `first` on that each node leads, or None while a partition has no leader."""
@@ -135,7 +167,7 @@ class ThreeNodes:
 
     def use_one_node(self):
         """Sends all new connections to the node of `process`, for tests of the limits that each node has."""
-        leading = self.leading()
+        leading = self.leading() if self.holders == self.nodes else self.nodes[-1]
         for node in self.nodes:
             if node is not leading:
                 self.balancer.exclude(node.number)
@@ -170,7 +202,7 @@ class ThreeNodes:
         path = os.environ.get("IRONHUB_SDK_SHARES")
         if path and self.balancer.process:
             with open(path, "a", encoding="utf-8") as file:
-                for node, leaders in zip(self.nodes, self.count_leaders(first=1) or [0, 0, 0]):
+                for node, leaders in zip(self.nodes, self.count_leaders(first=1) or [0] * len(self.nodes)):
                     file.write(f"{node.number} {leaders} {self.balancer.count_connections(node.number)}\n")
 
     def stop(self):

@@ -20,7 +20,7 @@ from azure.storage.blob import ContainerClient, generate_container_sas
 import eventhub
 import routing
 from certificates import Certificate
-from hub import OneNodeHub, ThreeNodeHub
+from hub import FiveNodeHub, OneNodeHub, ThreeNodeHub
 from processor import Processor, caught_up, new_container
 from service import Service
 from test_matrix_x509 import create_ca_device, register
@@ -95,7 +95,9 @@ def fill(hub, folder):
 
 
 @pytest.mark.parametrize(
-    ("old_kind", "new_kind"), [(OneNodeHub, ThreeNodeHub), (ThreeNodeHub, OneNodeHub)], ids=["1-to-3", "3-to-1"]
+    ("old_kind", "new_kind"),
+    [(OneNodeHub, ThreeNodeHub), (ThreeNodeHub, OneNodeHub), (FiveNodeHub, OneNodeHub)],
+    ids=["1-to-3", "3-to-1", "5-to-1"],
 )
 def test_clients_continue_with_the_restored_hub(hubs, tmp_path, old_kind, new_kind):
     old = hubs(old_kind, "old", *PARTITIONS).start()
@@ -422,3 +424,21 @@ def test_backups_in_azure_blob_storage_in_s3_and_in_a_hub(hubs, azurite, s3, mon
         assert json.loads(backup(hub, "verify", place, "--json").stdout)["devices"] == 1
     refused = backup(hub, "verify", f"{azurite}/{ACCOUNT}/other?{token}", expect=1)
     assert "sig=" not in refused.stderr and "<" not in refused.stderr, refused.stderr
+
+
+def test_a_hub_can_be_restored_without_its_events(hubs, tmp_path):
+    old = hubs(OneNodeHub, "old", *PARTITIONS).start()
+    device = fill(old, tmp_path)
+    settings = read_settings(old)
+    backup(old, "create", f"{tmp_path}/backups/")
+    old.stop()
+    new = hubs(OneNodeHub, "new")
+    backup(new, "restore", tmp_path / "backups", "--without-events")
+    new.start()
+    assert read_settings(new) == settings
+    assert container(new, "firmware").download_blob("image").readall() == CONTENT
+    eventhub.send(device, 2)
+    assert len(eventhub.of_device(eventhub.read_all(new), "sensor")) == 2
+    with contextlib.closing(Processor(new, "checkpoints", "billing")):
+        caught_up(new, "checkpoints", "billing")
+    cli(new, "cluster", "verify")

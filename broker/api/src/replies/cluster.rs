@@ -18,6 +18,92 @@ pub struct ClusterStatus<N = NodeStatus> {
     pub nodes: Vec<N>,
     /// The system partition comes first.
     pub partitions: Vec<PartitionStatus>,
+    /// The node that answers was removed from its hub.
+    pub removed: bool,
+    pub moves: Moves,
+    /// Weaknesses of a hub that works, each with advice.
+    pub warnings: Vec<String>,
+}
+
+/// The replicas that have yet to move. Empty while the system partition has no leader.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Moves {
+    /// The operator has cancelled all moves except repairs.
+    pub paused: bool,
+    /// The time that the moves need at the rate limit, if none of them is blocked.
+    pub remaining_seconds: u64,
+    pub replicas: Vec<MoveStatus>,
+}
+
+/// A move of one replica.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct MoveStatus {
+    pub partition: PartitionId,
+    pub from: NodeId,
+    /// `None` if no node can take the replica.
+    pub to: Option<NodeId>,
+    pub cause: MoveCause,
+    pub state: MoveState,
+    /// Why it does not run. Empty while it runs.
+    pub reason: String,
+    /// The estimated size of the replica.
+    pub bytes: u64,
+    /// The bytes that the receiving node has fetched since its start.
+    pub copied_bytes: u64,
+}
+
+/// Why a replica moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum MoveCause {
+    /// Its node is lost.
+    Repair,
+    /// Its node is leaving.
+    Removal,
+    /// It shares a zone or a host with another replica.
+    Spread,
+    /// Its node has more than its share.
+    Balance,
+}
+
+/// The state of a move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum MoveState {
+    Running,
+    /// It starts by itself.
+    Queued,
+    /// It needs a node, disk space, or the operator.
+    Blocked,
+}
+
+impl MoveState {
+    pub const ALL: [Self; 3] = [Self::Running, Self::Queued, Self::Blocked];
+
+    /// The name in JSON and in metrics.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Queued => "queued",
+            Self::Blocked => "blocked",
+        }
+    }
+}
+
+/// The reply to a removal of nodes, or to its cancellation.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Removal {
+    /// Those of the nodes in the request that are leaving, or have just been removed.
+    pub leaving: Vec<NodeId>,
+}
+
+/// `POST /cluster/connections/rebalance`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Rebalancing {
+    /// The number of connections that each node has begun to close.
+    pub closing: BTreeMap<NodeId, usize>,
+    /// The time that this takes.
+    pub seconds: u64,
 }
 
 /// Whether the leader of the system partition accepts clients.
@@ -51,10 +137,23 @@ pub struct NodeStatus {
     pub connections: usize,
     /// The number of partitions that it leads.
     pub leaders: usize,
+    /// The number of device partitions in which it votes.
+    pub replicas: usize,
+    /// The estimated size of these replicas.
+    pub bytes: u64,
+    /// The bytes of further replicas that it can take. 0 while it is down.
+    pub room_bytes: u64,
+    /// It was down for so long that its replicas and files are rebuilt on other nodes.
+    pub replaced: bool,
+    /// While it is being removed: the step at which this is.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub removal: Option<String>,
     /// The nodes that it cannot reach.
     pub unreachable: BTreeSet<NodeId>,
     /// The nodes to which the network loses large packets.
     pub loses_large_packets: BTreeSet<NodeId>,
+    /// It has not yet fetched the copies of files that it lacked at its start, or not looked for those of a changed list of nodes.
+    pub fetching_files: bool,
     /// Copies of files that it has yet to fetch.
     pub missing_files: u64,
     /// Files of which it has found no intact copy on any node.
@@ -78,13 +177,15 @@ pub enum NodeState {
     Joining,
     /// It is drained or stopping.
     Draining,
+    /// It is being removed.
+    Leaving,
     /// It does not answer.
     #[default]
     Down,
 }
 
 impl NodeState {
-    pub const ALL: [Self; 4] = [Self::Up, Self::Joining, Self::Draining, Self::Down];
+    pub const ALL: [Self; 5] = [Self::Up, Self::Joining, Self::Draining, Self::Leaving, Self::Down];
 
     /// The name in JSON and in metrics.
     pub fn label(self) -> &'static str {
@@ -92,6 +193,7 @@ impl NodeState {
             Self::Up => "up",
             Self::Joining => "joining",
             Self::Draining => "draining",
+            Self::Leaving => "leaving",
             Self::Down => "down",
         }
     }
@@ -121,6 +223,10 @@ pub struct PartitionStatus {
     /// The replicas with a vote.
     pub replicas: BTreeSet<NodeId>,
     pub learners: BTreeSet<NodeId>,
+    /// The nodes that should vote. They differ from `replicas` during a move.
+    pub wanted: BTreeSet<NodeId>,
+    /// The estimated size of a replica.
+    pub bytes: u64,
     /// The replicas that lag or do not answer.
     pub behind: BTreeSet<NodeId>,
     /// A running node has yet to confirm the last change of the replicas.
@@ -174,15 +280,23 @@ impl ClusterStatus {
         }
         let staying = self.others(node).filter(|other| match (other.state, own.stop_turn) {
             (NodeState::Up | NodeState::Joining, _) => true,
+            (NodeState::Leaving, _) if !other.draining && other.stop_turn.is_none() => true,
             // A node that was only drained keeps running.
-            (NodeState::Draining, Some(own)) => other.stop_turn.is_none_or(|turn| turn > own),
-            (NodeState::Draining, None) | (NodeState::Down, _) => false,
+            (NodeState::Draining | NodeState::Leaving, Some(own)) => {
+                other.stop_turn.is_none_or(|turn| turn > own)
+            }
+            (NodeState::Draining | NodeState::Leaving, None) | (NodeState::Down, _) => false,
         });
         let staying: BTreeSet<NodeId> = staying.map(|other| other.id).collect();
         if self.others(node).any(|other| !other.unreachable.is_disjoint(&staying)) {
             return Some("the other nodes cannot reach each other".into());
         }
-        for PartitionStatus { name, replicas, behind, .. } in &self.partitions {
+        let needing = self.partitions.iter().filter(|partition| {
+            partition.replicas.is_empty()
+                || partition.replicas.contains(&node)
+                || partition.wanted.contains(&node)
+        });
+        for PartitionStatus { name, replicas, behind, .. } in needing {
             let current = replicas.difference(behind).filter(|voter| **voter != node);
             let (left, leaving): (Vec<NodeId>, Vec<NodeId>) =
                 current.partition(|voter| staying.contains(voter));
@@ -201,10 +315,32 @@ impl ClusterStatus {
                 });
             }
         }
-        let all_lack_files = self
+        // Any two nodes share some files with this one, unless they are in its zone and the hub has three.
+        let has_zones = BTreeSet::from_iter(self.nodes.iter().map(|node| &node.zone)).len() >= 3;
+        let sharing = self
             .others(node)
-            .all(|other| other.state == NodeState::Joining || other.missing_files > 0);
-        all_lack_files.then(|| format!("node {node} may have the only copies of some files"))
+            .filter(|other| !other.replaced && (!has_zones || other.zone != own.zone));
+        let lacking = sharing.filter(|other| {
+            other.fetching_files || other.missing_files > 0 || other.state == NodeState::Down
+        });
+        (lacking.count() >= 2.min(self.nodes.len() - 1))
+            .then(|| format!("node {node} may have the only copies of some files"))
+    }
+
+    /// The connections above the mean, for each serving node that has clearly more than its share. The tolerance is a tenth, because
+    /// clients return to a random node.
+    pub fn find_surplus(&self) -> BTreeMap<NodeId, usize> {
+        let serving = self
+            .nodes
+            .iter()
+            .filter(|node| matches!(node.state, NodeState::Up | NodeState::Joining));
+        let mean = serving
+            .clone()
+            .map(|node| node.connections)
+            .sum::<usize>()
+            .div_ceil(serving.clone().count().max(1));
+        let full = serving.filter(|node| node.connections > mean + mean / 10 + 1);
+        full.map(|node| (node.id, node.connections - mean)).collect()
     }
 
     /// Adds the obstacle and the resources of each node.
@@ -222,6 +358,9 @@ impl ClusterStatus {
             hub: self.hub,
             lowest_version: self.lowest_version,
             partitions: self.partitions,
+            removed: self.removed,
+            moves: self.moves,
+            warnings: self.warnings,
         }
     }
 }

@@ -11,6 +11,7 @@ pub mod jobs;
 pub mod nodes;
 pub mod notices;
 pub mod provisioning;
+pub mod reads;
 pub mod receivers;
 pub mod registry;
 pub mod steps;

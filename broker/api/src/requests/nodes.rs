@@ -91,6 +91,11 @@ request! {
     163 GetKeyUse { 1 node: NodeId, 2 devices: Vec<String> } -> KeyUse,
         Repeatable at |request| Place::Node(request.node);
 
+    /// Begins to close this number of connections of devices, instead of those that the node was still to close. Returns the number
+    /// that it can close.
+    165 CloseConnections { 1 node: NodeId, 2 count: usize, 3 per_second: u32 } -> usize,
+        Repeatable at |request| Place::Node(request.node);
+
     /// Executes an operation of the REST API that needs the files or the memory of the system partition's leader.
     164 Administer {
         /// The HTTP method.

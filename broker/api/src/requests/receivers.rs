@@ -73,7 +73,7 @@ request! {
     173 FindPosition { 1 partition: PartitionId, 2 stream: Stream, 3 position: StartPosition } -> u64,
         Read at |request| Place::Partition(request.partition);
 
-    /// Reads events from `sequence` on, about `bytes_max` bytes. At the end of the log, waits up to a second.
-    174 ReadEvents { 1 partition: PartitionId, 2 stream: Stream, 3 sequence: u64, 4 bytes_max: usize } -> Vec<Event>,
+    /// Reads events from `sequence` on, about `bytes_max` bytes, with the counters of the log. At the end of the log, waits up to a second.
+    174 ReadEvents { 1 partition: PartitionId, 2 stream: Stream, 3 sequence: u64, 4 bytes_max: usize } -> (Vec<Event>, EventLog),
         Repeatable at |request| Place::Partition(request.partition);
 }

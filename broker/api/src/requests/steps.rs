@@ -4,21 +4,20 @@ use std::time::Duration;
 
 use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::blob::{BlobCommand, BlobOutcome, BlobRefusal};
-use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::job::Job;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{JobCommand, Stream};
 use ironhub_domain::registry::import::RegistryOperation;
 use ironhub_domain::registry::{DeviceRequest, PutMode};
-use ironhub_domain::time::UnixMs;
 
 use crate::Place;
 use crate::views::{Connected, Credentials, DeviceView};
 
 request! {
-    /// Returns the log index that includes all acknowledged changes of a partition.
-    140 GetAppliedIndex { 1 partition: PartitionId } -> u64,
+    /// Returns the leader of a partition, and the log index that includes all acknowledged changes.
+    140 GetAppliedIndex { 1 partition: PartitionId } -> (NodeId, u64),
         Read at |request| Place::leader_of(request.partition);
 
     /// Creates or updates a device whose parent the caller has checked.
@@ -54,9 +53,9 @@ request! {
         4 repeated_after: Option<Duration>,
     } -> MethodAnswer, Change at |request| Place::Device(&request.identity.device);
 
-    /// Applies the configurations to a twin.
-    147 ConfigureTwin { 1 identity: IdentityId } -> (),
-        Repeatable at |request| Place::Device(&request.identity.device);
+    /// Updates the twins of a partition that the configuration with this id targets, or was applied to.
+    154 RollOut { 1 partition: PartitionId, 2 configuration: String } -> (),
+        Repeatable at |request| Place::Partition(request.partition);
 
     /// Adds or updates rows of a job. Returns the last row if more follow.
     148 ChangeJobRows { 1 partition: PartitionId, 2 command: JobCommand } -> Option<IdentityId>,
@@ -77,8 +76,4 @@ request! {
     /// Changes a container or a blob.
     152 ChangeBlob { 1 partition: PartitionId, 2 command: BlobCommand } -> Result<BlobOutcome, BlobRefusal>,
         Change at |request| Place::Partition(request.partition);
-
-    /// Returns the last activity of those of the identities whose records do not have it yet.
-    153 GetRecentActivity { 1 partition: PartitionId, 2 identities: Vec<IdentityId> } -> Vec<(IdentityId, UnixMs)>,
-        Repeatable at |request| Place::Partition(request.partition);
 }

@@ -31,8 +31,10 @@ pub enum CloseReason {
     Operator,
     /// The node of the session and the leader of its device have lost contact. Frontends get `ShuttingDown` instead.
     NodeLost,
+    /// The node of the session has too many connections. Only for AMQP, which then closes the whole connection.
+    Rebalanced,
 }
-names!(CloseReason { 1 TakenOver, 2 Disabled, 3 Deleted, 4 Rekeyed, 5 Slow, 6 ShuttingDown, 7 Operator, 8 NodeLost });
+names!(CloseReason { 1 TakenOver, 2 Disabled, 3 Deleted, 4 Rekeyed, 5 Slow, 6 ShuttingDown, 7 Operator, 8 NodeLost, 9 Rebalanced });
 
 impl CloseReason {
     /// The reason that the frontend gets.
@@ -44,9 +46,12 @@ impl CloseReason {
     pub fn revokes(self) -> bool {
         match self {
             Self::Disabled | Self::Deleted | Self::Rekeyed => true,
-            Self::TakenOver | Self::Slow | Self::ShuttingDown | Self::Operator | Self::NodeLost => {
-                false
-            }
+            Self::TakenOver
+            | Self::Slow
+            | Self::ShuttingDown
+            | Self::Operator
+            | Self::NodeLost
+            | Self::Rebalanced => false,
         }
     }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use ironhub_domain::blob::lease::{Action, Lease, LeaseError};
 use ironhub_domain::blob::{
     Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, BlockOrigin, Claim,
-    Conditions, Container, ContainerId, ContentSource, FileId, FileRecord, HeaderChange,
-    NewContent, Segment, StagedBlock, Staging, Stamp, Usage,
+    Conditions, Container, ContainerId, Content, ContentSource, FileChange, FileId, FileRecord,
+    HeaderChange, NewContent, Segment, StagedBlock, Staging, Stamp, Usage,
 };
 use ironhub_domain::time::UnixMs;
 
@@ -23,6 +23,8 @@ message!(Blob {
 });
 through!(FileId, [u8; 20], |id| id.0, |bytes| Ok(FileId(bytes)));
 message!(FileRecord { 1 bytes, 2 owner });
+message!(Content { 1 inline, 2 segments });
+choice!(FileChange { 1 Added(id), 2 Released(id) });
 message!(Segment { 1 file, 2 bytes, 3 block, 4 is_superseded });
 message!(StagedBlock { 1 segment as Required, 2 expires });
 message!(Staging { 1 blocks, 2 bytes, 3 id_bytes, 4 expires });

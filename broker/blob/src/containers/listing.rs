@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use ironhub_domain::blob::Blob;
+use ironhub_api::{choice, message};
+use ironhub_domain::blob::{Blob, ContainerId};
 
 use super::Container;
 use super::registry::LEASE_BLOB;
-use crate::blocking;
 use crate::error::BlobError;
+use crate::reads::ListBlobs;
+use crate::state::PartitionRecords;
 
 /// Most entries of a page (Azure: List Blobs).
 pub const PAGE_ENTRIES_MAX: usize = 5000;
@@ -48,6 +50,10 @@ pub struct Page {
     pub next: Option<String>,
 }
 
+message!(PageRequest { 1 prefix, 2 delimiter, 3 from, 4 max, 5 with_uncommitted });
+choice!(Entry { 1 Blob(1 name, 2 blob), 2 Prefix(prefix) });
+message!(Page { 1 entries, 2 next });
+
 /// Visits names in order, starting at the first argument.
 type NameSource<'a> =
     &'a dyn Fn(&str, &mut dyn FnMut(&str) -> ControlFlow<()>) -> Result<(), BlobError>;
@@ -56,20 +62,24 @@ impl Container {
     /// Reads a page. Blobs that are written or deleted during the listing may be missing; all others are on exactly one
     /// page.
     pub async fn list(&self, request: PageRequest) -> Result<Page, BlobError> {
-        let container = self.clone();
-        blocking(move || container.read_page(&request)).await
+        self.ask(|container| ListBlobs { container, request }).await
     }
+}
 
-    fn read_page(&self, request: &PageRequest) -> Result<Page, BlobError> {
-        let Self { id, state, .. } = self;
-        let max = request.max.clamp(1, PAGE_ENTRIES_MAX);
+impl PageRequest {
+    pub(crate) fn read(
+        &self,
+        state: &dyn PartitionRecords,
+        id: &ContainerId,
+    ) -> Result<Page, BlobError> {
+        let max = self.max.clamp(1, PAGE_ENTRIES_MAX);
         // One more, because the next page begins there.
-        let mut keys = request.find_keys(max + 1, &|from, visit| {
+        let mut keys = self.find_keys(max + 1, &|from, visit| {
             state.visit_blobs(id, from, &mut |name, _| visit(name))
         })?;
         let mut uncommitted = BTreeSet::new();
-        if request.with_uncommitted {
-            uncommitted = request.find_keys(max + 1, &|from, visit| {
+        if self.with_uncommitted {
+            uncommitted = self.find_keys(max + 1, &|from, visit| {
                 state.visit_stagings(id, from, &mut |name, _| visit(name))
             })?;
             keys.extend(uncommitted.iter().cloned());
@@ -82,7 +92,7 @@ impl Container {
                 break;
             }
             bytes += key.len();
-            if request.is_prefix(&key) {
+            if self.is_prefix(&key) {
                 page.entries.push(Entry::Prefix(key));
             } else if let Some(blob) = state.blob(id, &key)? {
                 bytes += blob
@@ -97,9 +107,7 @@ impl Container {
         }
         Ok(page)
     }
-}
 
-impl PageRequest {
     /// Returns the first `max` entries. Skips the names in a group, which may be millions.
     fn find_keys(&self, max: usize, source: NameSource<'_>) -> Result<BTreeSet<String>, BlobError> {
         let mut keys = BTreeSet::new();

@@ -1,32 +1,31 @@
 //! All containers of the hub.
 
-use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use ironhub_domain::blob::lease::{self, Action, Lease};
 use ironhub_domain::blob::{
-    BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Claim, Conditions,
+    Blob, BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Claim, Conditions,
     Container as Record, ContainerId, ContentSource, NewContent, Stamp,
 };
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::UnixMs;
 use tokio::sync::{Mutex, Notify, Semaphore};
 
 use super::{Container, ContainerName, new_etag};
-use crate::blocking;
 use crate::error::BlobError;
 use crate::files::Files;
 use crate::name::BlobName;
+use crate::reads::{FindBlob, FindContainer, ListContainers, ListDeletedContainers, ListStagings};
 use crate::service::LISTS_MAX;
 use crate::state::ReplicatedState;
 
-/// Most blobs of a container whose expired blocks one sweep deletes. The next sweeps delete the rest.
-const SWEPT_BLOBS_MAX: usize = 10_000;
 /// Most containers of a hub, including the container of uploads.
 pub const CONTAINERS_MAX: usize = 1000;
 /// The name of the blob that has the lease of its container.
-pub(super) const LEASE_BLOB: &str = "";
+pub(crate) const LEASE_BLOB: &str = "";
 
 /// All containers of a hub.
 pub struct Containers {
@@ -36,6 +35,8 @@ pub struct Containers {
     /// leased container is deleted.
     pub(super) changing: Mutex<()>,
     deleted: Notify,
+    /// The partitions in which this node has deleted a container since its last sweep.
+    unswept: parking_lot::Mutex<BTreeSet<PartitionId>>,
 }
 
 impl Containers {
@@ -49,7 +50,7 @@ impl Containers {
         let id = ContainerId { name: uploads.as_str().to_owned(), number: 0 };
         let lists = Arc::new(Semaphore::new(LISTS_MAX));
         let container = Container { id: id.clone(), state: state.clone(), files, lists };
-        let found = match state.container(&id.name) {
+        let found = match container.ask(|id| FindContainer { name: id.name }).await {
             Ok(None) => create(&*state, id, BTreeMap::new(), container.stamp(now)).await.map(drop),
             found => found.map(drop),
         };
@@ -64,6 +65,7 @@ impl Containers {
             uploads: (uploads, container),
             changing: Mutex::default(),
             deleted: Notify::new(),
+            unswept: Default::default(),
         })
     }
 
@@ -77,38 +79,21 @@ impl Containers {
         &self.uploads.0
     }
 
-    /// Waits until this node can read every acknowledged change of a container and its blobs.
-    pub async fn catch_up(&self, name: &ContainerName) -> Result<(), BlobError> {
-        self.state.catch_up(name.as_str()).await
-    }
-
-    /// Like [`Containers::catch_up`], for the list of containers.
-    pub async fn catch_up_all(&self) -> Result<(), BlobError> {
-        self.state.catch_up_all().await
-    }
-
-    /// Like [`Containers::catch_up`], for the credentials of the device that has uploaded a blob.
-    pub async fn catch_up_device(&self, name: &BlobName) -> Result<(), BlobError> {
-        self.state.catch_up(name.device()).await
-    }
-
-    /// Finds a container by its name, with all acknowledged changes.
-    pub async fn get_current(&self, name: &ContainerName) -> Result<Container, BlobError> {
-        self.catch_up(name).await?;
-        self.get(name)
-    }
-
     /// The properties of a container.
-    pub fn properties(&self, name: &ContainerName) -> Result<Record, BlobError> {
-        self.state.container(name.as_str())?.ok_or(BlobError::ContainerNotFound)
+    pub async fn properties(&self, name: &ContainerName) -> Result<Record, BlobError> {
+        let read = FindContainer { name: name.as_str().into() };
+        self.state
+            .read(self.state.partition_of(name.as_str()), read)
+            .await?
+            .ok_or(BlobError::ContainerNotFound)
     }
 
     /// Finds a container by its name.
-    pub fn get(&self, name: &ContainerName) -> Result<Container, BlobError> {
+    pub async fn get(&self, name: &ContainerName) -> Result<Container, BlobError> {
         if *name == self.uploads.0 {
             return Ok(self.uploads.1.clone());
         }
-        Ok(Container { id: self.properties(name)?.id, ..self.uploads.1.clone() })
+        Ok(Container { id: self.properties(name).await?.id, ..self.uploads.1.clone() })
     }
 
     /// Creates a container. Durable when this returns.
@@ -119,9 +104,8 @@ impl Containers {
         now: UnixMs,
     ) -> Result<Record, BlobError> {
         let _changing = self.changing.lock().await;
-        self.catch_up_all().await?;
-        let existing = self.state.containers()?;
-        if existing.iter().any(|existing| existing.id.name == name.as_str()) {
+        let existing = self.list_all().await?;
+        if existing.iter().any(|(_, existing)| existing.id.name == name.as_str()) {
             return Err(BlobError::ContainerExists);
         }
         if existing.len() >= CONTAINERS_MAX {
@@ -142,7 +126,7 @@ impl Containers {
         now: UnixMs,
     ) -> Result<Record, BlobError> {
         let action = BlobAction::SetMetadata { etag: new_etag(), metadata, conditions };
-        let container = self.properties(name)?.id;
+        let container = self.properties(name).await?.id;
         let stamp = self.uploads.1.stamp(now);
         to_record(self.state.apply(BlobCommand { container, stamp, action }).await?)
     }
@@ -158,17 +142,16 @@ impl Containers {
             return Err(BlobError::ContainerOfHub);
         }
         let _changing = self.changing.lock().await;
-        let container = self.get_current(name).await?;
+        let container = self.get(name).await?;
         let stamp = container.stamp(now);
         if let Some(Claim(lease_id)) = conditions.claim.take() {
-            let lease = self.lease_of(&self.properties(name)?)?;
+            let lease = self.lease_of(&self.properties(name).await?).await?;
             lease::check_write(lease.as_ref(), lease_id.as_deref(), stamp.lease_clock)
                 .map_err(BlobError::ContainerLease)?;
         }
         let action = BlobAction::Delete(conditions);
         self.state.apply(BlobCommand { container: container.id, stamp, action }).await??;
-        // If this fails, a later sweep deletes the blobs.
-        let _ = self.catch_up(name).await;
+        self.unswept.lock().insert(self.state.partition_of(name.as_str()));
         self.deleted.notify_one();
         Ok(())
     }
@@ -179,55 +162,68 @@ impl Containers {
     }
 
     /// Lists the containers whose names begin with `prefix`, sorted by name and starting at `from`. Returns at most
-    /// `max` containers, and the name at which the next page begins.
-    pub fn list(
+    /// `max` containers with their leases, and the name at which the next page begins.
+    pub async fn list(
         &self,
         prefix: &str,
         from: &str,
         max: usize,
-    ) -> Result<(Vec<Record>, Option<String>), BlobError> {
-        let mut found = self.state.containers()?;
-        found.retain(|one| one.id.name.as_str() >= from && one.id.name.starts_with(prefix));
-        let next = found.get(max).map(|next| next.id.name.clone());
+    ) -> Result<(Vec<(Option<Lease>, Record)>, Option<String>), BlobError> {
+        let mut found = self.list_all().await?;
+        found.retain(|(_, one)| one.id.name.as_str() >= from && one.id.name.starts_with(prefix));
+        let next = found.get(max).map(|(_, next)| next.id.name.clone());
         found.truncate(max);
         Ok((found, next))
     }
 
-    /// Deletes the blobs of deleted containers, and expired blocks. Returns the number of blobs that had such blocks.
+    /// The containers of all partitions with their leases, sorted by name.
+    async fn list_all(&self) -> Result<Vec<(Option<Lease>, Record)>, BlobError> {
+        let reads =
+            self.state.partitions().into_iter().map(|id| self.state.read(id, ListContainers {}));
+        let mut all = try_join_all(reads).await?.concat();
+        all.sort_unstable_by(|(_, a), (_, b)| a.id.cmp(&b.id));
+        Ok(all)
+    }
+
+    /// Deletes the blobs of deleted containers, and expired blocks, in the partitions that this node leads. Returns the number of
+    /// blobs that had such blocks.
     pub async fn sweep(&self, now: UnixMs) -> Result<usize, BlobError> {
         self.state.store_lease_clock(now).await?;
+        let mut partitions = std::mem::take(&mut *self.unswept.lock());
+        partitions.extend(self.state.partitions().into_iter().filter(|id| self.state.leads(*id)));
+        let mut count = 0;
+        for partition in partitions {
+            count += self.sweep_partition(partition, now).await?;
+        }
+        Ok(count)
+    }
+
+    async fn sweep_partition(
+        &self,
+        partition: PartitionId,
+        now: UnixMs,
+    ) -> Result<usize, BlobError> {
         let stamp = self.uploads.1.stamp(now);
-        for container in self.state.deleted_containers()? {
+        for container in self.state.read(partition, ListDeletedContainers {}).await? {
             let clear = BlobCommand { container, stamp, action: BlobAction::Clear };
             while self.state.apply(clear.clone()).await?? == BlobOutcome::Remaining {}
         }
         let mut count = 0;
-        for record in self.state.containers()? {
+        for (_, record) in self.state.read(partition, ListContainers {}).await? {
             let container = Container { id: record.id, ..self.uploads.1.clone() };
-            let searched = container.clone();
-            for name in blocking(move || find_expired_blocks(&searched, now)).await? {
+            // Blocks end with their token (device-protocols.md 5.2).
+            let expired = container.ask(|container| ListStagings {
+                container,
+                prefix: String::new(),
+                expired: now,
+            });
+            for name in expired.await?.into_iter().flat_map(|(name, _)| BlobName::new(name)) {
                 container.drop_blocks(&name, now, stamp).await?;
                 count += 1;
             }
         }
         Ok(count)
     }
-}
-
-/// Returns blobs with uncommitted blocks whose token has expired (device-protocols.md 5.2).
-fn find_expired_blocks(container: &Container, now: UnixMs) -> Result<Vec<BlobName>, BlobError> {
-    let mut names = Vec::new();
-    container.visit_stagings("", &mut |name, staging| {
-        if staging.expires <= now {
-            names.extend(BlobName::new(name.to_owned()));
-        }
-        if names.len() < SWEPT_BLOBS_MAX {
-            ControlFlow::Continue(())
-        } else {
-            ControlFlow::Break(())
-        }
-    })?;
-    Ok(names)
 }
 
 async fn create(
@@ -253,14 +249,14 @@ fn to_record(outcome: Result<BlobOutcome, BlobRefusal>) -> Result<Record, BlobEr
 /// this blob: it has no name.
 impl Containers {
     /// The lease of a container.
-    pub fn lease_of(&self, container: &Record) -> Result<Option<Lease>, BlobError> {
-        Ok(self.state.blob(&container.id, LEASE_BLOB)?.and_then(|blob| blob.lease))
+    pub async fn lease_of(&self, container: &Record) -> Result<Option<Lease>, BlobError> {
+        Ok(self.find_lease_blob(container).await?.and_then(|blob| blob.lease))
     }
 
     /// Checks the lease id of a request that reads or changes the properties of a container. Those without an id are always
     /// permitted.
-    pub fn check_lease(&self, container: &Record, id: Option<&str>) -> Result<(), BlobError> {
-        let lease = self.lease_of(container)?;
+    pub async fn check_lease(&self, container: &Record, id: Option<&str>) -> Result<(), BlobError> {
+        let lease = self.lease_of(container).await?;
         let now = self.state.lease_clock();
         lease::check_read(lease.as_ref(), id, now).map_err(BlobError::ContainerLease)
     }
@@ -274,10 +270,10 @@ impl Containers {
         now: UnixMs,
     ) -> Result<(Record, Option<Lease>), BlobError> {
         let _changing = self.changing.lock().await;
-        let container = self.properties(name)?;
+        let container = self.properties(name).await?;
         let stamp = self.uploads().stamp(now);
         conditions.check_write(Some(container.current()), stamp.lease_clock)?;
-        if self.state.blob(&container.id, LEASE_BLOB)?.is_none() {
+        if self.find_lease_blob(&container).await?.is_none() {
             let empty = NewContent {
                 etag: new_etag(),
                 headers: Default::default(),
@@ -292,6 +288,11 @@ impl Containers {
             BlobOutcome::Blob(blob) => Ok((container, blob.lease)),
             _ => Err(BlobRefusal::NotFound.into()),
         }
+    }
+
+    async fn find_lease_blob(&self, container: &Record) -> Result<Option<Blob>, BlobError> {
+        let read = FindBlob { container: container.id.clone(), name: LEASE_BLOB.into() };
+        self.state.read(self.state.partition_of(&container.id.name), read).await
     }
 
     async fn change_lease_blob(

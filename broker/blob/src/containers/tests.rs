@@ -15,7 +15,7 @@ const STAMP: Stamp = Stamp { now: NOW, lease_clock: NOW };
 impl Endpoint {
     async fn create(&self, container: &str) -> Container {
         self.service.containers.create(&named(container), Default::default(), NOW).await.unwrap();
-        self.service.containers.get(&named(container)).unwrap()
+        self.service.containers.get(&named(container)).await.unwrap()
     }
 
     async fn read_first_part(&self, container: &Container) -> Bytes {
@@ -51,13 +51,13 @@ async fn containers_are_listed_in_pages_and_their_number_is_limited() {
     for container in ["zzz", "up-1", "up-2", "abc"] {
         hub.create(container).await;
     }
-    let names = |from: &str, prefix: &str, max| {
-        let (page, next) = hub.service.containers.list(prefix, from, max).unwrap();
-        (page.into_iter().map(|one| one.id.name).collect::<Vec<_>>().join(" "), next)
+    let names = async |from: &str, prefix: &str, max| {
+        let (page, next) = hub.service.containers.list(prefix, from, max).await.unwrap();
+        (page.into_iter().map(|(_, one)| one.id.name).collect::<Vec<_>>().join(" "), next)
     };
-    assert_eq!(names("", "", 3), (format!("abc {CONTAINER} up-1"), Some("up-2".into())));
-    assert_eq!(names("up-2", "", 3), ("up-2 zzz".into(), None));
-    assert_eq!(names("", "up", 10), ("up-1 up-2".into(), None));
+    assert_eq!(names("", "", 3).await, (format!("abc {CONTAINER} up-1"), Some("up-2".into())));
+    assert_eq!(names("up-2", "", 3).await, ("up-2 zzz".into(), None));
+    assert_eq!(names("", "up", 10).await, ("up-1 up-2".into(), None));
     let again = hub.service.containers.create(&named("abc"), Default::default(), NOW).await;
     assert!(matches!(again, Err(BlobError::ContainerExists)));
     let own = hub.service.containers.delete(&named(CONTAINER), Conditions::default(), NOW).await;

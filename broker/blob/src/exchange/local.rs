@@ -58,7 +58,7 @@ impl LocalContainer {
         now: UnixMs,
     ) -> Result<(u64, Download), BlobError> {
         self.grant(Permission::Read, now)?;
-        let container = self.service.containers.get_current(&self.name).await?;
+        let container = self.service.containers.get(&self.name).await?;
         let slot = self.service.slots.wait().await?;
         let (blob, content) = container.read(name).await?;
         Ok((blob.bytes, Download::new(&container, &content, 0..blob.bytes, slot)))
@@ -66,7 +66,7 @@ impl LocalContainer {
 
     pub(super) async fn write(&self, name: &BlobName, now: UnixMs) -> Result<Writer, BlobError> {
         let grant = self.grant(Permission::Write, now)?;
-        let container = match self.service.containers.get_current(&self.name).await {
+        let container = match self.service.containers.get(&self.name).await {
             Err(BlobError::ContainerNotFound) => self.create(now).await?,
             found => found?,
         };
@@ -82,7 +82,7 @@ impl LocalContainer {
         match self.service.containers.create(&self.name, Default::default(), now).await {
             // Another request may have created the container in the meantime.
             Ok(_) | Err(BlobError::ContainerExists) => {
-                self.service.containers.get_current(&self.name).await
+                self.service.containers.get(&self.name).await
             }
             Err(error) => Err(error),
         }

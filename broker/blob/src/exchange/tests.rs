@@ -35,7 +35,8 @@ impl Endpoint {
     }
 
     async fn delete_blob(&self) {
-        let exports = self.service.containers.get(&ContainerName::new("exports").unwrap()).unwrap();
+        let exports =
+            self.service.containers.get(&ContainerName::new("exports").unwrap()).await.unwrap();
         exports.delete(&blob(), Default::default(), exports.stamp(NOW)).await.unwrap();
     }
 }

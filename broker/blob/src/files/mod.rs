@@ -2,7 +2,7 @@
 //!
 //! The content of a file does not pass through Raft. The node that receives it streams it to the nodes of the file
 //! (`writer.rs`), and proposes the command that adds it to a blob when a quorum has it on disk. From then on, each node
-//! compares its disk with the replicated records: it deletes copies without a record (`upkeep.rs`), and fetches those
+//! compares its disk with the records on the leaders: it deletes copies without a record (`upkeep.rs`), and fetches those
 //! that are missing or damaged (`repair.rs`). Readers verify each chunk, and use another copy if necessary (`reader.rs`).
 //!
 //! [`Files`] runs on every node, whether it leads or not. Read next: `disk.rs`, `requests.rs`.
@@ -12,24 +12,25 @@ pub mod metrics;
 mod reader;
 mod repair;
 mod requests;
+mod scan;
 #[cfg(test)]
 mod tests;
 mod upkeep;
 mod writer;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use ironhub_domain::blob::file::{COPIES, quorum, rank_nodes};
+use ironhub_api::requests::reads::{FileRecords, FileShards};
+use ironhub_domain::blob::file::{COPIES, FileLayout};
 use ironhub_domain::blob::{FileChange, FileId, FileRecord};
 use ironhub_domain::ids::{NodeId, PartitionId};
-use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Sleep;
@@ -58,29 +59,29 @@ const UNFINISHED_MAX: usize = 64;
 /// Returns the free disk space in bytes.
 pub type FreeSpace = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 
-/// The node on which [`Files`] runs: its connections to the other nodes, and the records that it has applied. The methods
-/// without a future may read the disk.
+/// The node on which [`Files`] runs: its connections to the other nodes, and to the leaders of the partitions.
 pub trait FileHost: Send + Sync + 'static {
     /// Calls [`Files::answer`] on another node. The time for it is limited.
     fn call(&self, node: NodeId, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
 
-    /// Whether the replicas of this node have caught up since its start.
-    fn are_records_current(&self) -> bool;
+    /// The partitions and [shards](FileId::shard) that have records of files.
+    fn find_shards(&self) -> BoxFuture<'_, Result<FileShards, BlobError>>;
 
-    /// The stored time of the lease clock in a partition. `None` while the records of the partition are incomplete on this
-    /// node.
-    fn lease_clock(&self, partition: PartitionId) -> Result<Option<UnixMs>, BlobError>;
+    /// The files of a shard that have a record, with their lengths. The list may be a second or two old.
+    fn list_files(
+        &self,
+        partition: PartitionId,
+        shard: u8,
+    ) -> BoxFuture<'_, Result<Vec<(FileId, u64)>, BlobError>>;
 
-    /// The record of a file.
-    fn file(&self, id: FileId) -> Result<Option<FileRecord>, BlobError>;
+    /// The records of files of one partition, with all acknowledged changes.
+    fn read_records(
+        &self,
+        partition: PartitionId,
+        ids: Vec<FileId>,
+    ) -> BoxFuture<'_, Result<FileRecords, BlobError>>;
 
-    /// The [shards](FileId::shard) for which [`FileHost::file_ids`] returns files or an error.
-    fn used_shards(&self) -> BTreeSet<u8>;
-
-    /// The files of a [shard](FileId::shard) that have a record.
-    fn file_ids(&self, shard: u8) -> Result<Vec<FileId>, BlobError>;
-
-    /// The changes of the records since the last call. `None` if they are not all known.
+    /// The changes that the replicas on this node have applied since the last call. `None` if they are not all known.
     fn take_changes(&self) -> Option<Vec<FileChange>>;
 }
 
@@ -89,10 +90,11 @@ pub struct Files {
     /// The id of this node.
     node: NodeId,
     host: Arc<dyn FileHost>,
-    /// The ids of all nodes of the hub, including this one.
-    nodes: ArcSwap<Vec<NodeId>>,
-    /// The latest [`Files::room`] of the nodes that have reported it.
-    rooms: Mutex<BTreeMap<NodeId, i64>>,
+    layout: ArcSwap<FileLayout>,
+    /// See [`Files::set_rooms`].
+    rooms: Mutex<Vec<i64>>,
+    /// See [`Files::limit_fetches`].
+    fetch_rate: AtomicU64,
     disk: Disk,
     upkeep: Mutex<Upkeep>,
     requests: Arc<Semaphore>,
@@ -106,15 +108,16 @@ impl Files {
         data_dir: &Path,
         (free, reserve): (FreeSpace, u64),
         node: NodeId,
-        nodes: Vec<NodeId>,
+        layout: FileLayout,
         host: Arc<dyn FileHost>,
     ) -> io::Result<Arc<Self>> {
         let dir = data_dir.join(BLOBS_DIR);
         Ok(Arc::new(Self {
             node,
             host,
-            nodes: ArcSwap::from_pointee(nodes),
-            rooms: Mutex::default(),
+            layout: ArcSwap::from_pointee(layout),
+            rooms: Mutex::new(vec![i64::MAX; COPIES]),
+            fetch_rate: u64::MAX.into(),
             disk: Disk::open(&dir, free, reserve)?,
             upkeep: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -126,7 +129,12 @@ impl Files {
     /// Keeps the copies of this node complete and intact, until dropped. `wait` pauses between two rounds for at most the given
     /// time, so that the rounds can share their wakeups with other tasks.
     pub async fn run(self: Arc<Self>, wait: fn(Duration) -> Sleep) {
-        tokio::join!(self.follow_records(wait), self.fetch_copies(wait), self.scrub());
+        tokio::join!(
+            self.follow_records(wait),
+            self.keep_scanning(wait),
+            self.fetch_copies(wait),
+            self.scrub()
+        );
     }
 
     /// Waits until an fsync fails, and returns the error. The node must then stop.
@@ -135,9 +143,9 @@ impl Files {
     }
 
     /// Follows a change of the hub's nodes.
-    pub fn set_nodes(&self, nodes: Vec<NodeId>) {
-        if **self.nodes.load() != nodes {
-            self.nodes.store(Arc::new(nodes));
+    pub fn set_layout(&self, layout: FileLayout) {
+        if **self.layout.load() != layout {
+            self.layout.store(Arc::new(layout));
             self.upkeep.lock().request_scan();
         }
     }
@@ -147,8 +155,13 @@ impl Files {
         self.disk.room()
     }
 
-    /// Remembers the [`Files::room`] of the nodes that answer.
-    pub fn set_rooms(&self, rooms: BTreeMap<NodeId, i64>) {
+    /// Limits the bytes per second with which this node fetches copies, in a hub in which they can move.
+    pub fn limit_fetches(&self, bytes_per_second: u64) {
+        self.fetch_rate.store(bytes_per_second.max(1), Ordering::Relaxed);
+    }
+
+    /// Remembers the [`Files::room`] of the other nodes that have the most, in descending order.
+    pub fn set_rooms(&self, rooms: Vec<i64>) {
         *self.rooms.lock() = rooms;
     }
 
@@ -157,21 +170,22 @@ impl Files {
         self.upkeep.lock().keep_for_backup(backup, time);
     }
 
+    fn count_nodes(&self) -> usize {
+        self.layout.load().nodes.len()
+    }
+
     pub(crate) fn has_other_nodes(&self) -> bool {
-        self.nodes.load().len() > 1
+        self.count_nodes() > 1
     }
 
     /// Checks whether a quorum of nodes can store this many more bytes. Nodes that have not reported count as empty.
     pub(crate) fn check_room(&self, bytes: u64) -> Result<(), BlobError> {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let nodes = self.nodes.load();
         let own = self.room();
         let rooms = self.rooms.lock();
-        let roomy = nodes.iter().filter(|node| {
-            let room = if **node == self.node { Some(&own) } else { rooms.get(node) };
-            room.is_none_or(|room| *room >= bytes)
-        });
-        if roomy.count() < quorum(nodes.len()) { Err(BlobError::Full) } else { Ok(()) }
+        let roomy =
+            rooms.iter().take(self.count_nodes() - 1).chain([&own]).filter(|room| **room >= bytes);
+        if roomy.count() < self.layout.load().quorum() { Err(BlobError::Full) } else { Ok(()) }
     }
 
     /// Creates a file without a name on this node, for a request body of at most `bytes`. It may use a part of the reserve,
@@ -180,26 +194,32 @@ impl Files {
         self.disk.create_temporary(bytes)
     }
 
-    /// Whether a blob still uses a file.
-    pub(crate) fn is_in_use(&self, id: FileId) -> Result<bool, BlobError> {
-        Ok(self.host.file(id)?.is_some())
+    /// The record of a file, if a blob still uses it.
+    pub(crate) async fn find_record(&self, id: FileId) -> Result<Option<FileRecord>, BlobError> {
+        let mut found = self.host.read_records(id.partition(), vec![id]).await?;
+        Ok(found.records.pop().map(|(_, record)| record))
+    }
+
+    /// Prolongs the pause between two scans in a large hub, so that the work of a leader does not grow with the number of nodes.
+    fn scale_pause(&self, pause: Duration) -> Duration {
+        pause * self.count_nodes().max(COPIES) as u32 / COPIES as u32
     }
 
     /// The nodes that store the files with this [content key](FileId::content_key), and the number of them that a write needs.
     fn place(&self, content_key: u64) -> (Vec<NodeId>, usize) {
         let mut nodes = self.rank(content_key);
-        let needed = quorum(nodes.len());
+        let needed = self.layout.load().quorum();
         nodes.truncate(COPIES);
         (nodes, needed)
     }
 
     /// All nodes, beginning with those that store the files with this content key.
     fn rank(&self, content_key: u64) -> Vec<NodeId> {
-        rank_nodes(content_key, self.nodes.load().to_vec())
+        self.layout.load().rank(content_key)
     }
 
     fn belongs_here(&self, id: FileId) -> bool {
-        self.nodes.load().len() <= COPIES || self.place(id.content_key()).0.contains(&self.node)
+        self.count_nodes() <= COPIES || self.place(id.content_key()).0.contains(&self.node)
     }
 
     /// Runs `work` on a thread for blocking work.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_domain::blob::FileId;
+use ironhub_domain::blob::file::COPIES;
 use ironhub_domain::ids::NodeId;
 
 use super::Files;
@@ -27,7 +28,8 @@ impl FileReader {
     /// Reads a file whose content has this length.
     pub(crate) fn new(files: &Arc<Files>, id: FileId, bytes: u64) -> Self {
         let mut sources = files.rank(id.content_key());
-        sources.sort_by_key(|node| *node != files.node);
+        let owners = COPIES.min(sources.len());
+        sources[..owners].sort_by_key(|node| *node != files.node);
         Self { files: files.clone(), id, bytes, copy: None, sources }
     }
 
@@ -48,6 +50,7 @@ impl FileReader {
                     return Ok(chunk);
                 }
                 FileReply::NoCopy => {}
+                _ if self.files.layout.load().node(node).is_some_and(|node| node.is_lost) => {}
                 _ => error = BlobError::Unavailable("no node with the content can be reached"),
             }
         }

@@ -3,10 +3,13 @@
 use std::io::{self, ErrorKind};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use ironhub_api::requests::reads::FileShards;
 use ironhub_domain::blob::FileId;
+use ironhub_domain::blob::file::COPIES;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::disk::{CHUNK_BYTES, count_chunks};
@@ -17,6 +20,8 @@ use crate::error::BlobError;
 
 /// Files that a node fetches at the same time.
 const FETCHES_MAX: usize = 4;
+/// Time after which a node looks for more urgent files. Those that only move can take hours.
+const BATCH_TIME: Duration = Duration::from_secs(10);
 /// Pause before the next attempt to fetch a file.
 const RETRY_TIME: Duration = Duration::from_secs(2);
 /// The same for a lost file. An operator may put a copy back.
@@ -36,16 +41,20 @@ pub(super) struct Need {
     due: Instant,
     /// The copy exists, but must be replaced.
     is_damaged: bool,
+    /// The file was just uploaded, and may have only two copies.
+    pub(super) is_new: bool,
     pub(super) progress: Progress,
 }
 
 /// The result of the last attempt to fetch a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
+    /// A reader has missed the copy. Its file may have been released.
+    Unconfirmed,
     /// There was no attempt, or a node did not answer.
     Waiting,
     NoRoom,
-    /// No node had the file. It may have been released by a command that this node has yet to apply.
+    /// No node had the file. It may have been released in the meantime.
     NotFound,
     /// No node had the file in two attempts.
     Lost,
@@ -53,7 +62,7 @@ pub(super) enum Progress {
 
 impl Need {
     pub(super) fn new() -> Self {
-        Self { due: Instant::now(), is_damaged: false, progress: Progress::Waiting }
+        Self { due: Instant::now(), is_damaged: false, is_new: false, progress: Progress::Waiting }
     }
 }
 
@@ -76,13 +85,20 @@ impl Files {
         self: &Arc<Self>,
         shards: RangeInclusive<u8>,
     ) -> Result<Verification, BlobError> {
+        let used = self.host.find_shards().await?;
+        if let Some(partition) = used.unknown.first() {
+            return Err(io::Error::other(format!(
+                "the leader of partition {partition} does not answer"
+            ))
+            .into());
+        }
         let mut result = Verification::default();
         for shard in shards {
-            for id in self.list_own(shard).await? {
+            for (id, bytes) in self.list_own(&used, shard).await? {
                 result.checked += 1;
-                if !self.check_copy(id, Duration::ZERO).await? {
+                if !self.check_copy(id, bytes, Duration::ZERO).await? {
                     self.repair(id).await;
-                    let is_repaired = self.check_copy(id, Duration::ZERO).await?;
+                    let is_repaired = self.check_copy(id, bytes, Duration::ZERO).await?;
                     result.repaired += u64::from(is_repaired);
                     result.failed += u64::from(!is_repaired);
                 }
@@ -100,48 +116,57 @@ impl Files {
         let first: u8 = rand::random();
         loop {
             let started = Instant::now();
-            let used =
-                self.blocking(|files| Ok(files.host.used_shards())).await.unwrap_or_default();
-            for &shard in used.range(first..).chain(used.range(..first)) {
-                if let Err(error) = self.scrub_shard(shard).await {
+            let used = self.host.find_shards().await.unwrap_or_default();
+            for shard in (first..=u8::MAX).chain(0..first) {
+                if let Err(error) = self.scrub_shard(&used, shard).await {
                     tracing::debug!(%error, shard, "files not checked");
                 }
             }
             let pause = started.elapsed() * SCRUB_PAUSE_FACTOR;
-            sleep(pause.clamp(*SCRUB_PAUSE.start(), *SCRUB_PAUSE.end())).await;
+            sleep(pause.clamp(self.scale_pause(*SCRUB_PAUSE.start()), *SCRUB_PAUSE.end())).await;
         }
     }
 
-    async fn scrub_shard(self: &Arc<Self>, shard: u8) -> Result<(), BlobError> {
-        for id in self.list_own(shard).await? {
-            self.check_copy(id, CHUNK_PAUSE).await?;
+    async fn scrub_shard(self: &Arc<Self>, used: &FileShards, shard: u8) -> Result<(), BlobError> {
+        for (id, bytes) in self.list_own(used, shard).await? {
+            self.check_copy(id, bytes, CHUNK_PAUSE).await?;
         }
         Ok(())
     }
 
-    async fn list_own(self: &Arc<Self>, shard: u8) -> Result<Vec<FileId>, BlobError> {
-        self.blocking(move |files| {
-            let mut ids = files.host.file_ids(shard)?;
-            ids.retain(|id| files.belongs_here(*id));
-            Ok(ids)
+    async fn list_own(
+        self: &Arc<Self>,
+        used: &FileShards,
+        shard: u8,
+    ) -> Result<Vec<(FileId, u64)>, BlobError> {
+        let all = self.list_shard(used, shard).await?;
+        if all.is_empty() {
+            return Ok(all);
+        }
+        self.blocking(|files| {
+            Ok(all.into_iter().filter(|(id, _)| files.belongs_here(*id)).collect())
         })
         .await
     }
 
-    /// Reads a copy from the disk, with this pause for each chunk. Returns false if it is missing or damaged.
-    async fn check_copy(self: &Arc<Self>, id: FileId, pause: Duration) -> Result<bool, BlobError> {
-        let Some(file) = self.host.file(id)? else { return Ok(true) };
-        let chunks = count_chunks(file.bytes);
+    /// Reads a copy from the disk, with this pause for each chunk. Returns false if it is missing or damaged, and still needed.
+    async fn check_copy(
+        self: &Arc<Self>,
+        id: FileId,
+        bytes: u64,
+        pause: Duration,
+    ) -> Result<bool, BlobError> {
+        let chunks = count_chunks(bytes);
         // An empty file must exist, too.
         for index in 0..chunks.max(1) {
             let is_intact = self.blocking(move |files| {
-                let copy = files.disk.open_copy(id, file.bytes);
+                let copy = files.disk.open_copy(id, bytes);
                 let read =
                     copy.and_then(|copy| if chunks > 0 { copy.check_chunk(index) } else { Ok(()) });
                 Ok(read.map_err(|error| files.note_unreadable(id, &error)).is_ok())
             });
             if !is_intact.await? {
-                return Ok(false);
+                return Ok(self.find_record(id).await?.is_none());
             }
             if !pause.is_zero() {
                 sleep(pause).await;
@@ -157,14 +182,19 @@ impl Files {
             return FileReply::Failed(error.to_string());
         }
         let is_damaged = error.kind() != ErrorKind::NotFound;
-        let file = self.host.file(id).ok().flatten().filter(|_| self.belongs_here(id));
-        if let Some(file) = file
-            && let Some(need) = self.upkeep.lock().need(id)
-            && is_damaged
-            && !std::mem::replace(&mut need.is_damaged, true)
+        let mut upkeep = self.upkeep.lock();
+        let is_news = upkeep.needs.get(&id).is_none_or(|need| is_damaged && !need.is_damaged);
+        if is_news
+            && self.belongs_here(id)
+            && let Some(need) = upkeep.need(id)
         {
-            metrics::count_damaged();
-            tracing::warn!(blob = file.owner, %id, %error, "the copy of a file on this node is damaged");
+            need.is_damaged = is_damaged;
+            if is_damaged {
+                metrics::count_damaged();
+                tracing::warn!(%id, %error, "the copy of a file on this node is damaged");
+            } else {
+                need.progress = Progress::Unconfirmed;
+            }
         }
         FileReply::NoCopy
     }
@@ -178,10 +208,16 @@ impl Files {
 
     pub(super) async fn fetch_due(self: &Arc<Self>) {
         let now = Instant::now();
-        let due: Vec<FileId> = {
+        let mut due: Vec<_> = {
             let needs = &self.upkeep.lock().needs;
-            needs.iter().filter(|(_, need)| need.due <= now).map(|(id, _)| *id).collect()
+            needs
+                .iter()
+                .filter(|(_, need)| need.due <= now)
+                .map(|(id, need)| (*id, *need))
+                .collect()
         };
+        due.sort_by_key(|(_, need)| (!need.is_damaged && !need.is_new, need.due));
+        let due = due.into_iter().map(|(id, _)| id).take_while(|_| now.elapsed() < BATCH_TIME);
         stream::iter(due).for_each_concurrent(FETCHES_MAX, |id| self.repair(id)).await;
     }
 
@@ -205,7 +241,7 @@ impl Files {
         let is_lost = progress == Progress::Lost;
         if is_lost
             && need.progress != progress
-            && let Ok(Some(file)) = self.host.file(id)
+            && let Ok(Some(file)) = self.find_record(id).await
         {
             tracing::error!(blob = file.owner, %id, "no node has an intact copy of a file: upload the blob again, or delete it");
         }
@@ -222,19 +258,35 @@ impl Files {
         id: FileId,
         is_damaged: bool,
     ) -> Result<(), BlobError> {
-        let file = self.blocking(move |files| {
-            files.host.lease_clock(id.partition())?.ok_or(BlobError::Busy)?;
-            let is_needed = files.belongs_here(id) && (is_damaged || !files.disk.has(id));
-            Ok(files.host.file(id)?.filter(|_| is_needed))
-        });
-        let Some(file) = file.await? else { return Ok(()) };
+        if !self
+            .blocking(
+                move |files| Ok(files.belongs_here(id) && (is_damaged || !files.disk.has(id))),
+            )
+            .await?
+        {
+            return Ok(());
+        }
+        let Some(file) = self.find_record(id).await? else { return Ok(()) };
         let transfer = rand::random();
         let fetched = self.fetch(id, file.bytes, transfer).await;
         match fetched {
-            Ok(()) => metrics::count_fetched(),
+            Ok(()) => {
+                metrics::count_fetched();
+                if is_damaged {
+                    tracing::info!(blob = file.owner, %id, "replaced the damaged copy of a file");
+                }
+            }
             Err(_) => drop(self.request(self.node, FileRequest::Cancel(transfer)).await),
         }
         fetched
+    }
+
+    /// Waits as long as these bytes take at the rate limit. With three nodes no copy moves, so each fetch is a repair.
+    async fn pace_fetch(&self, bytes: u64) {
+        if self.count_nodes() > COPIES {
+            let rate = self.fetch_rate.load(Ordering::Relaxed) as f64 / FETCHES_MAX as f64;
+            sleep(Duration::from_secs_f64(bytes as f64 / rate)).await;
+        }
     }
 
     /// A damaged copy stays until the new one is complete, because it may have the only intact version of other chunks.
@@ -252,6 +304,7 @@ impl Files {
         let mut offset = 0;
         while let Some(part) = export.next().await? {
             let length = part.len() as u64;
+            self.pace_fetch(length).await;
             let id = (offset == bytes).then_some(id);
             let remaining = bytes - offset;
             match self

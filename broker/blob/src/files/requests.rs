@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_api::{choice, wire};
-use ironhub_domain::blob::FileId;
+use ironhub_domain::blob::{FileChange, FileId};
 use ironhub_domain::ids::NodeId;
 
 use super::Files;
@@ -25,6 +25,12 @@ pub(super) enum FileRequest {
     Link(Vec<(FileId, FileId)>),
     /// Deletes the copies of files that never get a record.
     Discard(Vec<FileId>),
+    /// Tells a node about files that belong on it, because it may have no replica of their partition.
+    Follow(Vec<FileChange>),
+    /// Tells a node that it has missed such changes.
+    Scan,
+    /// Asks whether the node has a complete copy, without reading it.
+    Find { id: FileId, bytes: u64 },
 }
 
 /// The reply to a [`FileRequest`].
@@ -48,7 +54,10 @@ choice!(FileRequest {
     2 Cancel(transfer),
     3 Read { 1 id, 2 bytes, 3 index },
     4 Link(pairs),
-    5 Discard(ids)
+    5 Discard(ids),
+    6 Follow(changes),
+    7 Scan,
+    8 Find { 1 id, 2 bytes }
 });
 choice!(FileReply { 1 Done, 2 Chunk(chunk), 3 Linked(ids), 4 NoCopy, 5 Full, 6 Failed(reason) });
 
@@ -113,6 +122,11 @@ impl Files {
                     },
                 );
             }
+            FileRequest::Find { id, bytes } => {
+                return Ok(disk
+                    .open_copy(id, bytes)
+                    .map_or(FileReply::NoCopy, |_| FileReply::Done));
+            }
             FileRequest::Link(pairs) => {
                 let linked = pairs.into_iter().filter(|(from, to)| disk.link(*from, *to).is_ok());
                 let linked: Vec<FileId> = linked.map(|(_, to)| to).collect();
@@ -120,6 +134,10 @@ impl Files {
                 shards.into_iter().try_for_each(|shard| disk.sync_shard(shard))?;
                 return Ok(FileReply::Linked(linked));
             }
+            FileRequest::Follow(changes) => {
+                changes.into_iter().for_each(|change| self.upkeep.lock().follow(change))
+            }
+            FileRequest::Scan => self.upkeep.lock().request_scan(),
             // Not at once, because the copy on this node may still be arriving.
             FileRequest::Discard(ids) => {
                 ids.into_iter().for_each(|id| self.upkeep.lock().release(id))

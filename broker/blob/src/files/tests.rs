@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use ironhub_domain::blob::{BlockOrigin, Conditions};
 use ironhub_domain::ids::NodeId;
+use ironhub_domain::time::UnixMs;
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -68,7 +69,7 @@ impl Hub {
 
     fn set_nodes(&self, count: u64) {
         for node in &self.nodes {
-            node.files.set_nodes((1..=count).map(NodeId).collect());
+            node.files.set_layout(FileLayout::of((1..=count).map(NodeId)));
         }
     }
 
@@ -235,6 +236,35 @@ async fn released_files_stay_while_a_backup_runs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_acknowledged_file_depends_on_leaving_nodes() {
+    let hub = Hub::new(6).await;
+    let content = generate(2 * CHUNK);
+    let uploads = hub.service.containers.uploads();
+    let mut running = Vec::new();
+    for number in 0..20 {
+        hub.put(&format!("old-{number}"), &content).await.unwrap();
+        running.push(hub.begin().unwrap());
+        running[number].write(&content).await.unwrap();
+    }
+    let mut layout = FileLayout::of((1..=6).map(NodeId));
+    layout.nodes[3..].iter_mut().for_each(|node| node.is_retired = true);
+    hub.nodes.iter().for_each(|node| node.files.set_layout(layout.clone()));
+    let mut acknowledged = Vec::new();
+    for (number, sink) in running.into_iter().enumerate() {
+        let [old, copy, new] = ["old", "copy", "new"].map(|kind| format!("{kind}-{number}"));
+        let source = uploads.read(&name(&old)).await.unwrap();
+        uploads.copy(&name(&copy), source, NewBlob::default(), uploads.stamp(NOW)).await.unwrap();
+        acknowledged.push(copy);
+        acknowledged
+            .extend(sink.store(&name(&new), NewBlob::default(), NOW).await.ok().map(|_| new));
+    }
+    (2..6).for_each(|index| hub.set_link(index, Some(Link::Down)));
+    for blob in acknowledged {
+        assert!(hub.get(&blob, None).await.unwrap() == content);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn files_spread_to_new_nodes_and_stay_readable_meanwhile() {
     let mut hub = Hub::new(3).await;
     let content = generate(CHUNK);
@@ -251,4 +281,13 @@ async fn files_spread_to_new_nodes_and_stay_readable_meanwhile() {
     hub.work(8).await;
     let copies = hub.count_copies();
     assert!(copies.iter().sum::<usize>() == 31 * COPIES && !copies.contains(&0), "{copies:?}");
+}
+
+impl Files {
+    /// One round of the tasks that compare copies and records.
+    pub(crate) async fn compare_once(self: &Arc<Self>) -> Result<(), BlobError> {
+        self.spread_changes();
+        self.scan_if_due().await;
+        self.follow_once().await
+    }
 }

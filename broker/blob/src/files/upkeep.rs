@@ -1,13 +1,15 @@
 //! Compares the copies on this node with the records: deletes copies that no blob uses, and notes those that are missing.
 //!
-//! The node follows the changes that it applies. A regular scan of all records and copies finds the rest, such as the
+//! The nodes with a replica of a partition pass its changes on to the nodes of each file. A regular scan (`scan.rs`) finds the rest, such as the
 //! changes in a snapshot, and the files of uploads that failed after their last byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_domain::blob::{FileChange, FileId, FileRecord};
+use ironhub_domain::blob::file::COPIES;
+use ironhub_domain::blob::{FileChange, FileId};
+use ironhub_domain::ids::NodeId;
 use tokio::time::{Instant, Sleep};
 
 use super::repair::{Need, Progress};
@@ -22,12 +24,10 @@ pub(super) const ROUND: Duration = Duration::from_millis(250);
 const RELEASE_DELAY: Duration = Duration::from_secs(5);
 /// Time in which the copy of a new file may still arrive from the node that received it.
 const ARRIVAL_TIME: Duration = Duration::from_secs(2);
-/// Shortest pause between regular scans.
-const SCAN_PAUSE_MIN: Duration = Duration::from_secs(30);
-/// Pause after a scan, as a multiple of its duration.
-const SCAN_PAUSE_FACTOR: u32 = 100;
+/// Most files in one request to another node.
+pub(super) const REQUEST_FILES_MAX: usize = 4096;
 /// Most files that wait to be fetched, and most that wait to be deleted. The next scan finds the others.
-const WAITING_MAX: usize = 100_000;
+pub(super) const WAITING_MAX: usize = 100_000;
 
 /// The copies that a node lacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +38,10 @@ pub struct FilesReport {
     pub missing: u64,
     /// Files of which no node has an intact copy.
     pub lost: u64,
+    /// The fingerprint of the layout under which the node has last compared the files of all partitions.
+    pub layout: u64,
+    /// The size of all files of the hub at that time.
+    pub hub_bytes: u64,
 }
 
 /// The work that waits on this node.
@@ -53,6 +57,15 @@ pub(super) struct Upkeep {
     backup: Option<Backup>,
     /// `None` if a scan is needed now.
     next_scan: Option<Instant>,
+    /// A scan has ended since the start of the node.
+    has_scanned: bool,
+    /// See [`FilesReport::layout`].
+    pub(super) scanned_layout: u64,
+    pub(super) hub_bytes: u64,
+    /// The end of the first scan, even if it was not complete.
+    pub(super) first_scan: Option<Instant>,
+    /// The nodes that have missed changes, and must be told to scan.
+    uninformed: BTreeSet<NodeId>,
     /// Set once. See [`FilesReport::is_catching_up`].
     has_caught_up: bool,
     /// The result of the last round.
@@ -69,7 +82,9 @@ struct Backup {
 }
 
 impl Upkeep {
+    /// Until the scan has ended, the node does not know which copies it misses.
     pub(super) fn request_scan(&mut self) {
+        self.scanned_layout = 0;
         self.next_scan = None;
     }
 
@@ -79,6 +94,13 @@ impl Upkeep {
         let backup =
             known.unwrap_or(Backup { id, noticed: now, until: now, newer: BTreeSet::new() });
         self.backup = Some(Backup { until: now + time, ..backup });
+    }
+
+    pub(super) fn follow(&mut self, change: FileChange) {
+        match change {
+            FileChange::Added(id) => self.add(id),
+            FileChange::Released(id) => self.release(id),
+        }
     }
 
     fn add(&mut self, id: FileId) {
@@ -103,7 +125,11 @@ impl Upkeep {
             self.overflow += 1;
             return None;
         }
-        Some(self.needs.entry(id).or_insert_with(Need::new))
+        let need = self.needs.entry(id).or_insert_with(Need::new);
+        if need.progress == Progress::Unconfirmed {
+            need.progress = Progress::Waiting;
+        }
+        Some(need)
     }
 
     /// Notes a copy that can be deleted.
@@ -124,27 +150,41 @@ impl Upkeep {
     }
 
     /// Returns whether a scan is due, and then prepares it.
-    fn begin_scan(&mut self, now: Instant) -> bool {
+    pub(super) fn begin_scan(&mut self, now: Instant) -> bool {
         let has_room_again = self.overflow > 0 && self.needs.len() < WAITING_MAX / 2;
         if self.next_scan.is_some_and(|next| now < next) && !has_room_again {
             return false;
         }
-        self.next_scan = Some(now + SCAN_PAUSE_MIN);
-        self.overflow = 0;
+        self.next_scan = Some(now);
+        if std::mem::take(&mut self.overflow) > 0 {
+            self.scanned_layout = 0;
+        }
         true
     }
 
-    /// `is_complete` says whether all missing copies are known.
-    fn update_report(&mut self, is_complete: bool) -> FilesReport {
-        let mut progress = self.needs.values().map(|need| need.progress);
+    /// Plans the next scan, unless one was requested in the meantime.
+    pub(super) fn end_scan(&mut self, has_succeeded: bool, pause: Duration) {
+        self.has_scanned |= has_succeeded;
+        self.next_scan.iter_mut().for_each(|time| *time = Instant::now() + pause);
+    }
+
+    fn update_report(&mut self) -> FilesReport {
+        let mut progress = self
+            .needs
+            .values()
+            .map(|need| need.progress)
+            .filter(|progress| *progress != Progress::Unconfirmed);
+        let all = progress.clone().count() as u64;
         let lost = progress.clone().filter(|progress| *progress == Progress::Lost).count() as u64;
         // A node with a full disk would never catch up, and nobody could restart the others.
-        self.has_caught_up |= is_complete
+        self.has_caught_up |= self.has_scanned
             && progress.all(|progress| matches!(progress, Progress::Lost | Progress::NoRoom));
         *self.report.insert(FilesReport {
             is_catching_up: !self.has_caught_up,
-            missing: self.needs.len() as u64 - lost + self.overflow,
+            missing: all - lost + self.overflow,
             lost,
+            layout: self.scanned_layout,
+            hub_bytes: self.hub_bytes,
         })
     }
 }
@@ -158,131 +198,87 @@ impl Files {
 
     pub(super) async fn follow_records(self: &Arc<Self>, wait: fn(Duration) -> Sleep) {
         loop {
-            if let Err(error) = self.compare_once().await {
-                tracing::warn!(%error, "failed to delete a file, will try again");
+            match self.follow_once().await {
+                // The next scan finds these files.
+                Ok(()) | Err(BlobError::Busy | BlobError::Unavailable(_)) => {}
+                Err(error) => tracing::warn!(%error, "failed to delete a file, will try again"),
             }
             wait(ROUND).await;
         }
     }
 
-    pub(super) async fn compare_once(self: &Arc<Self>) -> Result<(), BlobError> {
-        // Once is enough, so that a lost partition does not stop the scans.
-        let has_caught_up = self.upkeep.lock().has_caught_up;
-        let may_scan = has_caught_up || self.host.are_records_current();
-        self.follow_changes().await?;
-        let started = Instant::now();
-        let mut misplaced = Vec::new();
-        if may_scan && self.upkeep.lock().begin_scan(started) {
-            misplaced = self.blocking(|files| Ok(files.scan())).await?;
-            let next = Instant::now() + SCAN_PAUSE_MIN.max(started.elapsed() * SCAN_PAUSE_FACTOR);
-            self.upkeep.lock().next_scan.iter_mut().for_each(|time| *time = next);
-        }
-        metrics::set_report(self.upkeep.lock().update_report(may_scan));
+    pub(super) async fn follow_once(self: &Arc<Self>) -> Result<(), BlobError> {
+        self.spread_changes();
+        self.check_arrivals().await?;
+        metrics::set_report(self.upkeep.lock().update_report());
         let released = self.upkeep.lock().take_released(Instant::now());
-        if !released.is_empty() {
-            let deleted = self.blocking(move |files| {
-                // All of them, also after an error.
-                let results: Vec<_> =
-                    released.into_iter().map(|id| files.delete_released(id)).collect();
-                results.into_iter().collect::<Result<(), _>>()
-            });
-            deleted.await?;
-        }
-        for id in misplaced {
-            self.delete_if_moved(id).await?;
-        }
-        Ok(())
-    }
-
-    async fn follow_changes(self: &Arc<Self>) -> Result<(), BlobError> {
-        let due: Vec<_> = {
-            let mut upkeep = self.upkeep.lock();
-            let changes = self.host.take_changes();
-            if changes.is_none() {
-                upkeep.request_scan();
-            }
-            for change in changes.into_iter().flatten() {
-                match change {
-                    FileChange::Added(id) => upkeep.add(id),
-                    FileChange::Released(id) => upkeep.release(id),
-                }
-            }
-            let now = Instant::now();
-            upkeep.arriving.extract_if(.., |_, due| *due <= now).map(|(id, _)| id).collect()
-        };
-        if due.is_empty() {
+        // A second look, because only the leader knows for certain that no blob uses a file.
+        let unused = self.find_unused(released, |_, _| true).await;
+        if unused.is_empty() {
             return Ok(());
         }
         self.blocking(move |files| {
-            for id in due.into_iter().filter(|id| files.belongs_here(*id) && !files.disk.has(*id)) {
-                files.upkeep.lock().need(id);
-            }
-            Ok(())
+            // All of them, also after an error.
+            let results: Vec<_> = unused.into_iter().map(|id| files.disk.remove(id)).collect();
+            Ok(results.into_iter().collect::<Result<(), _>>()?)
         })
         .await
     }
 
-    /// Compares all copies with all records. Returns the files that belong on other nodes.
-    fn scan(&self) -> Vec<FileId> {
-        let mut result = self.disk.cancel_abandoned().map_err(BlobError::from);
-        let mut misplaced = Vec::new();
-        let mut count = 0;
-        let used = self.host.used_shards();
-        for shard in 0..=u8::MAX {
-            let scanned = self.scan_shard(shard, used.contains(&shard), &mut misplaced);
-            result = result.and(scanned.map(|copies| count += copies));
-            misplaced.truncate(WAITING_MAX);
-        }
-        if let Err(error) = result {
-            tracing::warn!(%error, "failed to compare some files with their records");
-        }
-        metrics::set_copies(count as u64);
-        misplaced
-    }
-
-    /// Returns the number of copies.
-    fn scan_shard(
-        &self,
-        shard: u8,
-        has_records: bool,
-        misplaced: &mut Vec<FileId>,
-    ) -> Result<usize, BlobError> {
-        let records = if has_records { self.host.file_ids(shard)? } else { Vec::new() };
-        let records: BTreeSet<FileId> = records.into_iter().collect();
-        // The copies in a folder that cannot be read count as missing.
-        let listed = self.disk.list(shard);
-        let copies: BTreeSet<FileId> = listed.iter().flatten().copied().collect();
-        for id in records.difference(&copies).filter(|id| self.belongs_here(**id)) {
-            self.upkeep.lock().need(*id);
-        }
-        for id in copies.difference(&records) {
-            // The clock is read first: if the file has no record after its deadline, it never gets one.
-            let clock = self.host.lease_clock(id.partition())?;
-            if clock.is_some_and(|clock| clock > id.deadline()) && self.host.file(*id)?.is_none() {
-                self.upkeep.lock().release(*id);
+    /// Each replica passes its changes on, so that none is lost with a node.
+    pub(super) fn spread_changes(self: &Arc<Self>) {
+        let Some(changes) = self.host.take_changes() else {
+            return self.upkeep.lock().request_scan();
+        };
+        let mut of_others: BTreeMap<NodeId, Vec<FileChange>> = BTreeMap::new();
+        // Otherwise each node has all replicas.
+        let is_large = self.count_nodes() > COPIES;
+        for change in changes {
+            self.upkeep.lock().follow(change);
+            let (FileChange::Added(id) | FileChange::Released(id)) = change;
+            let nodes = if is_large { self.place(id.content_key()).0 } else { Vec::new() };
+            for node in nodes.into_iter().filter(|node| *node != self.node) {
+                of_others.entry(node).or_default().push(change);
             }
         }
-        misplaced.extend(copies.intersection(&records).filter(|id| !self.belongs_here(**id)));
-        Ok(listed?.len())
-    }
-
-    fn delete_released(&self, id: FileId) -> Result<(), BlobError> {
-        // A second look, because the scan may have read a replica while a snapshot replaced it.
-        if self.host.lease_clock(id.partition())?.is_some() && self.host.file(id)?.is_none() {
-            self.disk.remove(id)?;
+        let uninformed = std::mem::take(&mut self.upkeep.lock().uninformed);
+        for node in uninformed.into_iter().filter(|node| self.layout.load().node(*node).is_some()) {
+            self.inform(node, FileRequest::Scan);
         }
-        Ok(())
+        for (node, changes) in of_others {
+            changes
+                .chunks(REQUEST_FILES_MAX)
+                .for_each(|part| self.inform(node, FileRequest::Follow(part.to_vec())));
+        }
     }
 
-    /// Deletes the copy of a file that belongs on other nodes, if they all have it.
-    async fn delete_if_moved(self: &Arc<Self>, id: FileId) -> Result<(), BlobError> {
-        let Some(FileRecord { bytes, .. }) = self.host.file(id)? else { return Ok(()) };
-        for node in self.place(id.content_key()).0 {
-            let reply = self.request(node, FileRequest::Read { id, bytes, index: 0 }).await;
-            if node == self.node || bytes > 0 && !matches!(reply, FileReply::Chunk(_)) {
-                return Ok(());
+    fn inform(self: &Arc<Self>, node: NodeId, request: FileRequest) {
+        let files = self.clone();
+        tokio::spawn(async move {
+            if !matches!(files.request(node, request).await, FileReply::Done) {
+                files.upkeep.lock().uninformed.insert(node);
             }
+        });
+    }
+
+    /// Notes the new files whose copy has not arrived in time.
+    async fn check_arrivals(self: &Arc<Self>) -> Result<(), BlobError> {
+        let now = Instant::now();
+        let due: Vec<_> =
+            self.upkeep.lock().arriving.extract_if(.., |_, due| *due <= now).collect();
+        if due.is_empty() {
+            return Ok(());
         }
-        self.blocking(move |files| Ok(files.disk.remove(id)?)).await
+        self.blocking(move |files| {
+            for (id, _) in
+                due.into_iter().filter(|(id, _)| files.belongs_here(*id) && !files.disk.has(*id))
+            {
+                if let Some(need) = files.upkeep.lock().need(id) {
+                    need.is_new = true;
+                }
+            }
+            Ok(())
+        })
+        .await
     }
 }

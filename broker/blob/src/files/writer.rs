@@ -1,6 +1,7 @@
 //! Creates files: streams new content to their nodes, or gives existing copies a second name.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use ironhub_domain::blob::file::COPIES;
 use ironhub_domain::blob::{FileId, Segment};
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
@@ -15,9 +17,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::Files;
-use super::disk::Trailer;
+use super::disk::{Trailer, count_chunks};
 use super::requests::{FileReply, FileRequest};
+use super::{FileReader, Files};
 use crate::error::BlobError;
 
 /// Chunks that wait for one node. As many are on their way to it, so an upload needs about 1 MiB at most.
@@ -176,6 +178,12 @@ async fn send_copy(
             .request(node, FileRequest::Write { transfer, offset, parts, remaining, id })
             .await
         {
+            // It may delete its data before another node has fetched this file.
+            FileReply::Done
+                if files.layout.load().node(node).is_none_or(|node| node.is_retired) =>
+            {
+                break;
+            }
             FileReply::Done if id.is_some() => return FileReply::Done,
             FileReply::Done => offset += length,
             refusal => {
@@ -202,18 +210,46 @@ impl Files {
         deadline: UnixMs,
     ) -> Result<Vec<Segment>, BlobError> {
         let mut names = BTreeMap::new();
-        for Segment { file, .. } in &mut segments {
-            let new = FileId::new(file.content_key(), partition, deadline, rand::random());
-            *file = *names.entry(*file).or_insert(new);
+        for Segment { file, .. } in &segments {
+            names.insert(
+                *file,
+                FileId::new(file.content_key(), partition, deadline, rand::random()),
+            );
         }
-        let names: Vec<_> = names.into_iter().collect();
-        for pairs in names.chunks(LINKS_MAX) {
-            self.link_batch(pairs).await?;
+        for pairs in Vec::from_iter(names.clone()).chunks(LINKS_MAX) {
+            for from in self.link_batch(pairs).await {
+                names.remove(&from);
+            }
+        }
+        for segment in &mut segments {
+            segment.file = match names.entry(segment.file) {
+                Entry::Occupied(name) => *name.get(),
+                // Its new nodes have not fetched it yet.
+                Entry::Vacant(name) if self.count_nodes() > COPIES => {
+                    *name.insert(self.copy(segment, partition, deadline).await?)
+                }
+                Entry::Vacant(_) => return Err(NO_QUORUM),
+            };
         }
         Ok(segments)
     }
 
-    async fn link_batch(self: &Arc<Self>, pairs: &[(FileId, FileId)]) -> Result<(), BlobError> {
+    async fn copy(
+        self: &Arc<Self>,
+        source: &Segment,
+        partition: PartitionId,
+        deadline: UnixMs,
+    ) -> Result<FileId, BlobError> {
+        let mut reader = FileReader::new(self, source.file, source.bytes);
+        let mut writer = FileWriter::new(self, source.bytes)?;
+        for index in 0..count_chunks(source.bytes) {
+            writer.write(reader.read(index).await?).await?;
+        }
+        Ok(writer.finish(partition, deadline).await?.file)
+    }
+
+    /// Returns the old names of the files for which no quorum has the new one.
+    async fn link_batch(self: &Arc<Self>, pairs: &[(FileId, FileId)]) -> Vec<FileId> {
         let mut needed = HashMap::new();
         let mut by_node: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
         for (from, to) in pairs {
@@ -229,13 +265,13 @@ impl Files {
                 needed.entry(id).and_modify(|count| *count = count.saturating_sub(1));
             }
         }
-        if needed.into_values().all(|count| count == 0) { Ok(()) } else { Err(NO_QUORUM) }
+        pairs.iter().filter(|(_, to)| needed[to] > 0).map(|(from, _)| *from).collect()
     }
 
     /// Deletes the copies of files whose command was refused, without waiting for their deadline.
     pub(crate) fn discard(self: &Arc<Self>, ids: &[FileId]) {
-        for node in self.nodes.load().iter().filter(|_| !ids.is_empty()) {
-            self.notify(*node, FileRequest::Discard(ids.to_vec()));
+        for node in BTreeSet::from_iter(ids.iter().flat_map(|id| self.place(id.content_key()).0)) {
+            self.notify(node, FileRequest::Discard(ids.to_vec()));
         }
     }
 }

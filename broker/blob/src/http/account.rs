@@ -39,8 +39,8 @@ pub(super) fn service_properties() -> Reply {
 }
 
 /// `GET|HEAD {container}?restype=container&comp=acl`.
-pub(super) fn access_policies(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
-    let (properties, _) = containers::properties(call, name)?.into_parts();
+pub(super) async fn access_policies(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
+    let (properties, _) = containers::properties(call, name).await?.into_parts();
     let mut reply = xml_reply(ACCESS_POLICIES.into());
     reply.headers_mut().extend(properties.headers);
     Ok(reply)

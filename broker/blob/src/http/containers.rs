@@ -22,14 +22,18 @@ pub(super) async fn create(call: &Call, name: &ContainerName) -> Result<Reply, B
 }
 
 /// `GET|HEAD {container}?restype=container[&comp=metadata]`.
-pub(super) fn properties(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
-    let properties = call.service.containers.properties(name)?;
-    call.service.containers.check_lease(&properties, lease::lease_id(&call.head.headers))?;
+pub(super) async fn properties(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
+    let properties = call.service.containers.properties(name).await?;
+    call.service.containers.check_lease(&properties, lease::lease_id(&call.head.headers)).await?;
     let mut reply = change_reply(StatusCode::OK, &properties.etag, properties.modified);
     let headers = reply.headers_mut();
     headers.remove("x-ms-request-server-encrypted");
     let clock = call.stamp().lease_clock;
-    lease::add_headers(headers, call.service.containers.lease_of(&properties)?.as_ref(), clock);
+    lease::add_headers(
+        headers,
+        call.service.containers.lease_of(&properties).await?.as_ref(),
+        clock,
+    );
     for (name, value) in [
         ("x-ms-has-immutability-policy", "false"),
         ("x-ms-has-legal-hold", "false"),
@@ -47,8 +51,8 @@ pub(super) fn properties(call: &Call, name: &ContainerName) -> Result<Reply, Blo
 pub(super) async fn set_metadata(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
     let metadata = headers::metadata(&call.head)?;
     let conditions = conditions::from_headers(&call.head.headers);
-    let current = call.service.containers.properties(name)?;
-    call.service.containers.check_lease(&current, lease::lease_id(&call.head.headers))?;
+    let current = call.service.containers.properties(name).await?;
+    call.service.containers.check_lease(&current, lease::lease_id(&call.head.headers)).await?;
     let properties =
         call.service.containers.set_metadata(name, metadata, conditions, call.now()).await?;
     Ok(change_reply(StatusCode::OK, &properties.etag, properties.modified))
@@ -64,7 +68,7 @@ pub(super) async fn delete(call: &Call, name: &ContainerName) -> Result<Reply, B
 
 /// `GET {container}?restype=container&comp=list[&prefix=&delimiter=&marker=&maxresults=&include=metadata]`.
 pub(super) async fn list_blobs(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
-    let container = call.service.containers.get(name)?;
+    let container = call.service.containers.get(name).await?;
     let options = listing::ListOptions::parse(&call.query)?;
     // A whole page is in memory, so the number of simultaneous lists is limited.
     let _permit = call.service.blob_lists.acquire().await;
@@ -74,14 +78,10 @@ pub(super) async fn list_blobs(call: &Call, name: &ContainerName) -> Result<Repl
 }
 
 /// `GET /?comp=list[&prefix=&marker=&maxresults=&include=metadata]`.
-pub(super) fn list(call: &Call) -> Result<Reply, BlobError> {
+pub(super) async fn list(call: &Call) -> Result<Reply, BlobError> {
     let options = listing::ListOptions::parse(&call.query)?;
     let PageRequest { prefix, from, max, .. } = &options.page;
-    let (containers, next) = call.service.containers.list(prefix, from, *max)?;
-    let mut page = Vec::new();
-    for container in containers {
-        page.push((call.service.containers.lease_of(&container)?, container));
-    }
+    let (page, next) = call.service.containers.list(prefix, from, *max).await?;
     let account = listing::account_url(&call.head);
     let lease_clock = call.stamp().lease_clock;
     let xml = listing::containers(&account, &options, &page, next.as_deref(), lease_clock);

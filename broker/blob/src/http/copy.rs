@@ -144,7 +144,7 @@ async fn source_blob(call: &BlobCall, source: &Uri) -> Result<(Container, BlobNa
             keys.check(now, |key| key.check_request(head, &call.query, resource, needed, now))?;
         }
     }
-    Ok((call.service.containers.get_current(&container).await?, name))
+    Ok((call.service.containers.get(&container).await?, name))
 }
 
 fn strip_default_port(host: &str) -> &str {

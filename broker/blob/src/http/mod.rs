@@ -51,7 +51,7 @@ use super::containers::Container;
 use super::error::BlobError;
 use super::name::BlobName;
 use super::query::Query;
-use super::sas::{Grant, SasError};
+use super::sas::Grant;
 use super::service::BlobService;
 use super::transfer_slots::TransferSlot;
 use operation::Operation;
@@ -161,9 +161,9 @@ where
             tokio::select! {
                 biased;
                 outcome = run(operation, target, call, body.as_mut()) => outcome,
-                () = authorization.wait_for_end() => {
+                error = authorization.wait_for_end() => {
                     revoked = true;
-                    Err(SasError::Signature.into())
+                    Err(error)
                 }
             }
         }
@@ -240,20 +240,15 @@ where
     B: Body<Data = Bytes>,
 {
     let containers = &call.service.containers;
-    // Also before a change, which may depend on a container or on blocks that another node has written.
-    match &target {
-        Target::Account => containers.catch_up_all().await?,
-        Target::Container(name) | Target::Blob(name, _) => containers.catch_up(name).await?,
-    }
     match target {
         Target::Account => match operation {
-            Operation::ListContainers => containers::list(&call),
+            Operation::ListContainers => containers::list(&call).await,
             _ => Err(BlobError::Unsupported),
         },
         Target::Container(name) => match operation {
             Operation::CreateContainer => containers::create(&call, &name).await,
-            Operation::GetContainer => containers::properties(&call, &name),
-            Operation::GetAccessPolicies => account::access_policies(&call, &name),
+            Operation::GetContainer => containers::properties(&call, &name).await,
+            Operation::GetAccessPolicies => account::access_policies(&call, &name).await,
             Operation::SetContainerMetadata => containers::set_metadata(&call, &name).await,
             Operation::LeaseContainer => lease::lease_container(&call, &name).await,
             Operation::DeleteContainer => containers::delete(&call, &name).await,
@@ -261,7 +256,7 @@ where
             _ => Err(BlobError::Unsupported),
         },
         Target::Blob(container, name) => {
-            let found = containers.get(&container)?;
+            let found = containers.get(&container).await?;
             let is_upload = call.grant.one_blob && container == *containers.uploads_name();
             let device = is_upload.then(|| name.device().into());
             let call = BlobCall { call, container: found, name, device };

@@ -105,7 +105,8 @@ pub(super) async fn put_block_list<B: Body<Data = Bytes>>(
     if is_short {
         let list = parse_list(&receive::to_memory(body, LIST_BYTES_MAX, expected).await?)?;
         let committed = call.container.find(&call.name).await?.map_or(0, |blob| blob.segments);
-        let staged = call.container.find_staging(&call.name)?.map_or(0, |staging| staging.blocks);
+        let staged =
+            call.container.find_staging(&call.name).await?.map_or(0, |staging| staging.blocks);
         return call
             .service
             .pace((committed + staged) as usize, commit(call, &slot, list, new))
@@ -194,7 +195,10 @@ pub(super) async fn charge(
         return Ok(None);
     }
     let id = call.query.only("blockid").and_then(BlockId::parse).filter(|_| call.query.has("comp"));
-    let block = id.map(|id| call.container.find_block(&call.name, &id)).transpose()?.flatten();
+    let block = match id {
+        Some(id) => call.container.find_block(&call.name, id).await?,
+        None => None,
+    };
     let upload = to_upload(call, block.map(|block| block.segment.bytes)).await?;
     call.service.quota.begin(upload, announced, slot).await
 }

@@ -6,6 +6,7 @@ import { openForm } from "../parts/dialog.js";
 import { capital, clock, command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { announce, app } from "../parts/state.js";
+import { movesView, rebalanceButton, removalButton } from "./moves.js";
 import { describeEvent, nodesView } from "./nodes.js";
 import { outage } from "./outage.js";
 import { problemsView } from "./overview.js";
@@ -31,7 +32,11 @@ function statusView(status) {
     : describe(cluster);
   const rows = cluster.nodes.map((node) => ({
     key: node.id,
-    cells: [h("strong", `Node ${node.id}`), effect(node, cluster), hasOthers && drainButton(node)],
+    cells: [
+      h("strong", `Node ${node.id}`),
+      effect(node, cluster),
+      [hasOthers && drainButton(node), " ", cluster.nodes.length > 3 && removalButton(node)],
+    ],
   }));
   const history = events
     .slice(0, 8)
@@ -40,11 +45,13 @@ function statusView(status) {
     head(
       title,
       text,
+      hasOthers && rebalanceButton(),
       hasOthers &&
         button("Compare replicas…", () => compare(cluster), { role: "owner", command: "ironhub cluster verify" }),
     ),
     problemsView(status),
     nodesView(cluster, events),
+    movesView(cluster),
     h(
       "div.split",
       section("If a node stops now", null, table("Effects", ["Node", "Effect", "~Action"], rows)),
@@ -101,7 +108,7 @@ function effect({ state: current, obstacle, connections, leaders }, { nodes }) {
   if (current === "down") return state("off", "It is already down");
   if (nodes.length === 1) return state("warn", "Devices wait until it runs again");
   if (obstacle?.includes("is drained")) return state("warn", capital(obstacle));
-  if (obstacle) return state("bad", `The hub stops: ${obstacle}`);
+  if (obstacle) return state("bad", `${nodes.length > 3 ? "Not safe" : "The hub stops"}: ${obstacle}`);
   const pause = leaders ? `, and ${count(leaders, "partition")} get a new leader` : "";
   return state("good", `Safe. Its ${count(connections, "connection")} move to the others${pause}`);
 }

@@ -9,6 +9,7 @@ const STATES = {
   up: ["good", "Up", "is up"],
   joining: ["warn", "Copying data", "is copying data"],
   draining: ["warn", "Drained", "is drained"],
+  leaving: ["warn", "Leaving", "is being removed"],
   down: ["bad", "Not reachable", "is not reachable"],
 };
 const CELLS = { lead: "leads", current: "up to date", late: "behind", gone: "no replica that works" };
@@ -19,9 +20,12 @@ export function describeEvent({ node, state }) {
 }
 
 /** @param {any} node @param {any} partition */
-function classify({ id, state }, { leader, replicas, learners, behind, failed }) {
+function classify({ id, state }, { name, leader, replicas, learners, behind, failed, wanted }) {
+  if (![...replicas, ...learners, ...wanted].includes(id)) return "elsewhere";
   if (state === "down" || failed.includes(id) || ![...replicas, ...learners].includes(id)) return "gone";
-  return leader === id ? "lead" : learners.includes(id) || behind.includes(id) ? "late" : "current";
+  // In a large hub, most nodes are learners of the system partition for good.
+  const isCopying = learners.includes(id) && (name !== "system" || wanted.includes(id));
+  return leader === id ? "lead" : isCopying || behind.includes(id) ? "late" : "current";
 }
 
 /** @param {any} cluster the JSON of `GET /cluster` @param {any[]} events the newest first */
@@ -38,7 +42,7 @@ export function nodesView({ nodes, partitions }, events = []) {
     const cells = kinds.map((name, index) =>
       h(`i.${name}`, {
         key: index,
-        title: `Partition ${partitions[index].name}: ${CELLS[name]}`,
+        title: `Partition ${partitions[index].name}: ${CELLS[name] ?? "on other nodes"}`,
       }),
     );
     const isCutOff = node.state !== "down" && node.unreachable?.length > 0;
@@ -50,12 +54,15 @@ export function nodesView({ nodes, partitions }, events = []) {
           h("small", [node.address, node.zone, node.version].filter(Boolean).join(", ")),
         ],
         [
-          state(kind, text),
+          state(kind, node.replaced ? `${text}, replaced` : text),
           h(
             "small",
-            isCutOff ? `cannot reach node ${node.unreachable.join(" and ")}` : since && `since ${clock(since)}`,
+            isCutOff
+              ? `cannot reach node ${node.unreachable.join(" and ")}`
+              : (node.removal ?? (since && `since ${clock(since)}`)),
           ),
         ],
+        [number(node.replicas), h("small", bytes(node.bytes))],
         ...(hasResources ? resourceCells(node) : []),
         h("div.cells", { role: "img", "aria-label": counts.join(", ") }, cells),
       ],
@@ -64,6 +71,7 @@ export function nodesView({ nodes, partitions }, events = []) {
   const columns = [
     "Node",
     "State",
+    ">Replicas",
     ...(hasResources ? [">Disk used", ">Memory", ">Synced write", ">Connections"] : []),
     `Partitions: system, 0 to ${partitions.at(-1)?.name ?? 0}`,
   ];

@@ -33,7 +33,7 @@ function advise(cluster) {
           "Ask a node for the state of all nodes.",
           "`ironhub console --admin NODE:9600` and `ironhub cluster status --admin NODE:9600` work without a leader.",
         ],
-        ["If two of three nodes are down, start one of them.", "The hub continues within seconds."],
+        ["If two or more nodes are down, start them.", "The hub continues within seconds."],
       ],
     ];
   }
@@ -51,7 +51,10 @@ function advise(cluster) {
       ],
     ];
   }
-  if (running.length > down.length) {
+  // Only the voters of the system partition elect its leader.
+  const voters = cluster.partitions[0]?.replicas.length ? cluster.partitions[0].replicas : [...running, ...down];
+  const needed = down.filter((node) => voters.includes(node));
+  if (2 * needed.length < voters.length) {
     return [
       "The hub has no leader yet.",
       "A majority of the nodes runs. An election takes a few seconds, and a start can take longer.",
@@ -72,7 +75,7 @@ function advise(cluster) {
         `Check the network between node ${running[0]} and the others.`,
         "They may be running, and serving clients together.",
       ],
-      [`Start node ${down.join(" or ")}.`, "The hub continues within seconds after that."],
+      [`Start node ${needed.join(" or ")}.`, "The hub continues within seconds after that."],
       [
         `Keep node ${running[0]} running, and keep all data directories.`,
         "The newest messages may be on only two of the disks.",

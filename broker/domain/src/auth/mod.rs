@@ -26,8 +26,8 @@ pub use permission::Permissions;
 pub use policy::{Policy, PolicySet};
 pub use principal::Principal;
 pub use resource::{
-    AnyId, IdSpace, RegisteredIds, Resource, accept_names, connection_host, further_names,
-    id_readings, is_same_host,
+    AnyId, IdSpace, RegisteredIds, Resource, SimilarIds, accept_names, connection_host,
+    further_names, id_readings, is_same_host,
 };
 pub use sas_token::{SasError, SasToken};
 pub use symmetric_keys::SymmetricKeys;

@@ -45,6 +45,22 @@ impl RegisteredIds for AnyId {
     }
 }
 
+/// The result of a search for other identities that the scope of one token could mean.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SimilarIds {
+    /// There was no search. A check that needs one fails with `Busy`.
+    #[default]
+    Unknown,
+    Absent,
+    Present,
+}
+
+impl RegisteredIds for SimilarIds {
+    fn has_other(&self, _: IdSpace<'_>, _: &str, _: &str) -> Result<bool, HubError> {
+        if *self == Self::Unknown { Err(HubError::Busy) } else { Ok(*self == Self::Present) }
+    }
+}
+
 impl Resource {
     /// Parses the field `sr` of a token: an optional URL scheme (`sb://`, `amqps://`, `https://`), the host with an
     /// optional port, and the path. A `/`, `api-version=…` or query at the end is ignored if it cannot be part of an

@@ -92,20 +92,76 @@ pub enum FileChange {
     Released(FileId),
 }
 
-/// Sorts the nodes of a hub for a file, by rendezvous hashing. The first [`COPIES`] nodes store it. If a node joins or
-/// leaves, only the copies of this node move. All nodes must get the same order, so the hash must never change.
-pub fn rank_nodes(content_key: u64, mut nodes: Vec<NodeId>) -> Vec<NodeId> {
-    nodes.sort_by_cached_key(|node| {
-        let weight = Sha256::digest([content_key.to_be_bytes(), node.0.to_be_bytes()].concat());
-        Reverse(to_number(&weight[..8]))
-    });
-    nodes
+/// A node, as far as it matters for files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FileNode {
+    pub id: NodeId,
+    pub zone: String,
+    /// Nodes without a host are on different ones.
+    pub host: String,
+    /// It is leaving or lost. It gets no copies, but may still have some.
+    pub is_retired: bool,
+    /// It has been down for so long that nobody waits for its copies.
+    pub is_lost: bool,
 }
 
-/// The number of copies that a write needs in a hub with this number of nodes. As in the partitions, the second of two
-/// nodes has no vote.
-pub fn quorum(nodes: usize) -> usize {
-    if nodes < COPIES { 1 } else { COPIES / 2 + 1 }
+/// The nodes of a hub, from which each of them derives the places of all files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileLayout {
+    pub nodes: Vec<FileNode>,
+    /// The hub has had three nodes. Until then, as in the partitions, the second node has no vote.
+    pub is_replicated: bool,
+}
+
+impl FileLayout {
+    /// These nodes, in one zone.
+    pub fn of(ids: impl IntoIterator<Item = NodeId>) -> Self {
+        let nodes =
+            Vec::from_iter(ids.into_iter().map(|id| FileNode { id, ..FileNode::default() }));
+        Self { is_replicated: nodes.len() >= COPIES, nodes }
+    }
+
+    /// Sorts the nodes for a file. The first [`COPIES`] nodes store it: those with the highest rendezvous hash, in different zones and on
+    /// different hosts where possible. If a node joins or leaves, only the copies of this node move. All nodes must get the same
+    /// order, so the hash must never change.
+    pub fn rank(&self, content_key: u64) -> Vec<NodeId> {
+        let mut nodes = Vec::from_iter(&self.nodes);
+        nodes.sort_by_cached_key(|node| {
+            let weight =
+                Sha256::digest([content_key.to_be_bytes(), node.id.0.to_be_bytes()].concat());
+            Reverse(to_number(&weight[..8]))
+        });
+        for place in 0..COPIES.min(nodes.len()) {
+            let (chosen, rest) = nodes.split_at_mut(place);
+            let best = (0..rest.len()).min_by_key(|at| {
+                let FileNode { zone, host, is_retired, .. } = rest[*at];
+                let hosts =
+                    chosen.iter().filter(|other| !host.is_empty() && other.host == *host).count();
+                (is_retired, chosen.iter().filter(|other| other.zone == *zone).count(), hosts)
+            });
+            rest[..=best.unwrap_or(0)].rotate_right(1);
+        }
+        nodes.iter().map(|node| node.id).collect()
+    }
+
+    /// `None` if the node is no member.
+    pub fn node(&self, id: NodeId) -> Option<&FileNode> {
+        self.nodes.iter().find(|node| node.id == id)
+    }
+
+    /// The number of copies that a write needs.
+    pub fn quorum(&self) -> usize {
+        if self.is_replicated { COPIES / 2 + 1 } else { 1 }
+    }
+
+    /// Equal on nodes that place all files in the same way.
+    pub fn fingerprint(&self) -> u64 {
+        let mut hash = Sha256::new();
+        for FileNode { id, zone, host, .. } in self.nodes.iter().filter(|node| !node.is_retired) {
+            hash.update(format!("{id}\0{zone}\0{host}\0"));
+        }
+        to_number(&hash.finalize()[..8])
+    }
 }
 
 #[cfg(test)]
@@ -123,10 +179,25 @@ mod tests {
     }
 
     #[test]
+    fn each_zone_has_one_copy_and_a_retired_node_has_none() {
+        let mut layout = FileLayout::of((1..=9).map(NodeId));
+        layout.nodes.iter_mut().for_each(|node| node.zone = (node.id.0 % 3).to_string());
+        layout.nodes[0].is_retired = true;
+        for key in 0..1000 {
+            let nodes = layout.rank(key);
+            assert!((0..3).all(|zone| nodes[..COPIES].iter().any(|node| node.0 % 3 == zone)));
+            assert!(nodes[COPIES..].contains(&NodeId(1)), "it must still serve reads");
+        }
+    }
+
+    #[test]
     fn a_new_node_gets_its_share_and_no_other_copy_moves() {
         let rank = |key, nodes: &[u64]| -> Vec<u64> {
-            let nodes = nodes.iter().copied().map(NodeId).collect();
-            rank_nodes(key, nodes).iter().map(|node| node.0).collect()
+            FileLayout::of(nodes.iter().copied().map(NodeId))
+                .rank(key)
+                .iter()
+                .map(|node| node.0)
+                .collect()
         };
         let mut moved = 0;
         for key in 0..1000 {

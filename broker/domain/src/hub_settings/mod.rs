@@ -67,6 +67,10 @@ pub struct HubSettings {
     pub upload_notifications: bool,
     /// `provisioning.…`: the registration of devices.
     pub provisioning: ProvisioningSettings,
+    /// `cluster.replace_after_seconds`: the time for which a node may be down before its data is rebuilt on the others.
+    pub replace_after_seconds: u64,
+    /// `cluster.move_bytes_per_second`: the rate at which a node receives replicas that move.
+    pub move_bytes_per_second: u64,
     /// `fault_injection`: whether devices can break their own connections for tests (`docs/features/fault-injection.md`).
     pub fault_injection: bool,
     /// `console.enabled`: whether the HTTPS listener serves the pages of the console and lets people sign in.
@@ -96,6 +100,8 @@ impl Default for HubSettings {
             upload_retention_hours: None,
             upload_notifications: true,
             provisioning: ProvisioningSettings::default(),
+            replace_after_seconds: 900,
+            move_bytes_per_second: 50_000_000,
             fault_injection: false,
             console_enabled: true,
             oidc: OidcSettings::default(),

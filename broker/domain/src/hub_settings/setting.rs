@@ -138,9 +138,11 @@ impl Setting {
 
 /// Whether the key of the configuration file is a setting of each node.
 pub fn is_node_setting(key: &str) -> bool {
-    NODE_SETTINGS.iter().any(|known| {
-        key.strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    })
+    // The section `cluster` has both kinds.
+    super::SETTINGS.iter().all(|setting| setting.key != key)
+        && NODE_SETTINGS.iter().any(|known| {
+            key.strip_prefix(known).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        })
 }
 
 fn unknown(key: &str) -> SettingError {

@@ -77,6 +77,18 @@ pub const SETTINGS: &[Setting] = &[
         "time until the AMQP links of a device with an expired token are detached, in seconds"
     ),
     setting!(
+        "cluster.replace_after_seconds",
+        replace_after_seconds,
+        Rule::Number(10..=365 * 24 * 3600),
+        "time for which a node may be down before its replicas and files are rebuilt on other nodes, in seconds"
+    ),
+    setting!(
+        "cluster.move_bytes_per_second",
+        move_bytes_per_second,
+        Rule::Number(1_000_000..=100_000_000_000),
+        "rate at which a node receives replicas that move; it must exceed the write rate of a partition"
+    ),
+    setting!(
         "c2d.default_ttl_seconds",
         c2d_ttl_seconds,
         Rule::Number(TTL_SECONDS),

@@ -40,14 +40,19 @@ impl Check {
 pub(super) const CHECKS: &[Check] = &[
     check(
         "NodeDown",
-        "Start it, or repair its network. The hub stops if another node fails.",
+        "Start it, or repair its network. Partitions can stop if another node fails.",
         |window| {
             let states = window.now.sums_by("ironhub_cluster_nodes", "state");
             when(states.get("down") > Some(&0.0), "A node is down".into())
         },
     ),
     check("NodesShareHost", "Move a node to another machine.", |window| {
-        above(window, "ironhub_cluster_nodes_sharing_host", 1.0, "{} nodes run on the same host")
+        above(
+            window,
+            "ironhub_cluster_nodes_sharing_host",
+            1.0,
+            "{} nodes of a partition run on the same host",
+        )
     }),
     check(
         "NoLeader",
@@ -57,6 +62,20 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .after(3),
+    check("MovesBlocked", "`ironhub cluster status` shows why they wait.", |window| {
+        let states = window.now.sums_by("ironhub_cluster_moves", "state");
+        when(states.get("blocked") > Some(&0.0), "Replicas cannot move".into())
+    })
+    .after(60),
+    check("NoSpareRoom", "Add nodes or disk space, or lower `events.retention_hours`.", |window| {
+        above(
+            window,
+            "ironhub_cluster_spare_room_missing",
+            0.0,
+            "The hub is too full to replace a lost node",
+        )
+    })
+    .after(30),
     check("ReplicaBehind", "Do not stop another node until it has caught up.", |window| {
         above(window, "ironhub_raft_lag_entries", 10_000.0, "A node is {} log entries behind")
     })

@@ -10,6 +10,8 @@ const CAUSES: &[(&str, &str)] = &[
     ("NodeDown", "ironhub_cluster_nodes{state=\"down\"} 1"),
     ("NodesShareHost", "ironhub_cluster_nodes_sharing_host 2"),
     ("NoLeader", "ironhub_partitions_leaderless 1"),
+    ("MovesBlocked", r#"ironhub_cluster_moves{state="blocked"} 1"#),
+    ("NoSpareRoom", "ironhub_cluster_spare_room_missing 1"),
     ("ReplicaBehind", "ironhub_raft_lag_entries 10001"),
     ("ReplicaFailed", "ironhub_partitions_failed 1"),
     ("ReplicasDiffer", "ironhub_partitions_differing_total N"),

@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Number, Value};
 
 use super::datum::{Datum, to_integer};
@@ -56,31 +57,45 @@ pub struct Aggregator {
     bytes: usize,
 }
 
-#[derive(Clone, Debug)]
+/// The groups of some of the rows, for [`Aggregator::merge`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PartialGroups(BTreeMap<String, Group>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Group {
-    /// The values of the columns with a path, in the order of the columns; `None` for aggregates.
-    values: Vec<Option<Value>>,
-    /// The totals of the columns with an aggregate, in the order of the columns; unused for paths.
+    /// One for each column.
     totals: Vec<Total>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Total {
     /// The number of rows, or of numbers for AVG and SUM.
     count: u64,
     /// The sum of the integers.
     integers: i128,
     /// The sum of the other numbers.
+    #[serde(deserialize_with = "read_sum")]
     fractions: f64,
-    /// The smallest or largest value.
-    extreme: Option<Value>,
+    /// The smallest or largest value. For a column with a path, its value.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "read_value")]
+    value: Option<Value>,
+}
+
+/// JSON has null for a sum that has overflowed.
+fn read_sum<'a, D: Deserializer<'a>>(from: D) -> Result<f64, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or(f64::NAN))
+}
+
+/// Keeps null apart from undefined.
+fn read_value<'a, D: Deserializer<'a>>(from: D) -> Result<Option<Value>, D::Error> {
+    Value::deserialize(from).map(Some)
 }
 
 /// The estimated size of a group: its key, the values in the key, and its columns.
-fn group_bytes(key: &str, values: &[Option<Value>]) -> usize {
+fn group_bytes(key: &str, totals: &[Total]) -> usize {
     const COLUMN_BYTES: usize = 96;
-    let owned: usize = values.iter().flatten().map(value_bytes).sum();
-    key.len() + owned + (values.len() + 1) * COLUMN_BYTES
+    let owned: usize = totals.iter().flat_map(|total| &total.value).map(value_bytes).sum();
+    key.len() + owned + (totals.len() + 1) * COLUMN_BYTES
 }
 
 impl Aggregator {
@@ -94,8 +109,7 @@ impl Aggregator {
         };
         if group_by.is_empty() {
             let totals = vec![Total::default(); columns.len()];
-            let values = vec![None; columns.len()];
-            aggregator.groups.insert(String::new(), Group { values, totals });
+            aggregator.groups.insert(String::new(), Group { totals });
         }
         aggregator
     }
@@ -119,11 +133,8 @@ impl Aggregator {
         let group = match self.groups.entry(key) {
             Entry::Occupied(group) => group.into_mut(),
             Entry::Vacant(vacant) => {
-                if count >= QUERY_GROUPS_MAX {
-                    let cause = format!("too many groups, the maximum is {QUERY_GROUPS_MAX}");
-                    return Err(limit_error(&self.group_by, cause));
-                }
-                let mut values = Vec::with_capacity(self.columns.len());
+                check_count(count + 1, &self.group_by)?;
+                let mut totals = Vec::with_capacity(self.columns.len());
                 let mut bytes = self.bytes;
                 for column in &self.columns {
                     let value = match &column.value {
@@ -133,11 +144,10 @@ impl Aggregator {
                     // Each column can be a copy of the whole twin.
                     bytes += value.as_ref().map_or(0, value_bytes);
                     check_bytes(bytes, &self.group_by)?;
-                    values.push(value);
+                    totals.push(Total { value, ..Total::default() });
                 }
-                self.bytes += group_bytes(vacant.key(), &values);
-                let totals = vec![Total::default(); self.columns.len()];
-                vacant.insert(Group { values, totals })
+                self.bytes += group_bytes(vacant.key(), &totals);
+                vacant.insert(Group { totals })
             }
         };
         for (column, total) in self.columns.iter().zip(&mut group.totals) {
@@ -151,11 +161,44 @@ impl Aggregator {
         check_bytes(self.bytes, &self.group_by)
     }
 
+    /// The groups so far, for another aggregator of the same query.
+    pub fn into_partial(self) -> PartialGroups {
+        PartialGroups(self.groups)
+    }
+
+    /// Adds the rows that another aggregator of the same query has seen. Fails like [`Aggregator::add`].
+    pub fn merge(&mut self, partial: PartialGroups) -> Result<(), QueryError> {
+        for (key, other) in partial.0 {
+            let Some(group) = self.groups.get_mut(&key) else {
+                self.bytes += group_bytes(&key, &other.totals);
+                self.groups.insert(key, other);
+                continue;
+            };
+            let totals = group.totals.iter_mut().zip(other.totals);
+            for (column, (total, other)) in self.columns.iter().zip(totals) {
+                if let ColumnValue::Aggregate(aggregate, _) = column.value {
+                    let before = total.text_bytes();
+                    total.merge(aggregate, other);
+                    self.bytes = self.bytes.saturating_sub(before) + total.text_bytes();
+                }
+            }
+        }
+        check_count(self.groups.len(), &self.group_by)?;
+        check_bytes(self.bytes, &self.group_by)
+    }
+
     /// The result: one row for each group, sorted by the values of the groups, and limited by TOP.
     pub fn finish(self) -> Vec<Object> {
         let top = self.top.map_or(usize::MAX, |top| usize::try_from(top).unwrap_or(usize::MAX));
         self.groups.into_values().take(top).map(|group| group.into_row(&self.columns)).collect()
     }
+}
+
+fn check_count(groups: usize, group_by: &[Path]) -> Result<(), QueryError> {
+    if groups <= QUERY_GROUPS_MAX {
+        return Ok(());
+    }
+    Err(limit_error(group_by, format!("too many groups, the maximum is {QUERY_GROUPS_MAX}")))
 }
 
 fn check_bytes(bytes: usize, group_by: &[Path]) -> Result<(), QueryError> {
@@ -185,10 +228,9 @@ impl Group {
     /// The result for this group. Undefined values are omitted.
     fn into_row(self, columns: &[Column]) -> Object {
         let mut row = Object::new();
-        for (column, (value, total)) in columns.iter().zip(self.values.into_iter().zip(self.totals))
-        {
+        for (column, total) in columns.iter().zip(self.totals) {
             let value = match &column.value {
-                ColumnValue::Path(_) => value,
+                ColumnValue::Path(_) => total.value,
                 ColumnValue::Aggregate(aggregate, _) => total.finish(*aggregate),
             };
             row.extend(value.map(|value| (column.name.clone(), value)));
@@ -211,8 +253,18 @@ impl Total {
         }
     }
 
+    fn merge(&mut self, aggregate: Aggregate, other: Self) {
+        self.count += other.count;
+        self.fractions += other.fractions;
+        match self.integers.checked_add(other.integers) {
+            Some(sum) => self.integers = sum,
+            None => self.fractions += other.integers as f64,
+        }
+        self.add(aggregate, other.value.as_ref().map(Datum::from), 0);
+    }
+
     fn text_bytes(&self) -> usize {
-        self.extreme.as_ref().and_then(Value::as_str).map_or(0, str::len)
+        self.value.as_ref().and_then(Value::as_str).map_or(0, str::len)
     }
 
     fn sum(&mut self, number: &Number, rows: u64) {
@@ -226,13 +278,13 @@ impl Total {
 
     fn take_extreme(&mut self, wanted: Ordering, value: Datum<'_>) {
         let Some(rank) = value.rank() else { return };
-        let is_better = self.extreme.as_ref().is_none_or(|extreme| {
+        let is_better = self.value.as_ref().is_none_or(|extreme| {
             let extreme = Datum::from(extreme);
             let by_rank = Some(rank).cmp(&extreme.rank());
             by_rank.then_with(|| value.order(&extreme).unwrap_or(Ordering::Equal)) == wanted
         });
         if is_better {
-            self.extreme = Some(value.into_value());
+            self.value = Some(value.into_value());
         }
     }
 
@@ -240,7 +292,7 @@ impl Total {
         let sum = self.integers as f64 + self.fractions;
         match aggregate {
             Aggregate::Count => Some(self.count.into()),
-            Aggregate::Min | Aggregate::Max => self.extreme,
+            Aggregate::Min | Aggregate::Max => self.value,
             Aggregate::Avg | Aggregate::Sum if self.count == 0 => None,
             Aggregate::Avg => Datum::number(sum / self.count as f64).map(Datum::into_value),
             Aggregate::Sum if self.fractions != 0.0 => Datum::number(sum).map(Datum::into_value),

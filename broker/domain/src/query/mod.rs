@@ -24,7 +24,7 @@ mod tests;
 mod twin_row;
 mod walk;
 
-pub use aggregate::{Aggregate, Aggregator};
+pub use aggregate::{Aggregate, Aggregator, PartialGroups};
 pub use condition::{Condition, Target};
 pub use datum::{Datum, index_key};
 pub use error::QueryError;

@@ -2,7 +2,7 @@
 
 use ironhub_api::requests::edge::LogInEdgeDevice;
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{Permissions, Principal, SasToken, authenticate_policy};
+use ironhub_domain::auth::{AnyId, Permissions, Principal, SasToken, authenticate_policy};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::time::UnixMs;
 use tonic::metadata::MetadataMap;
@@ -31,7 +31,7 @@ impl AdapterLogin {
         let token = ascii(metadata, "authorization")?;
         match (ascii(metadata, "ironhub-gateway")?, token) {
             (Some(device), token) => {
-                let credentials = Credentials { token: token.map(str::to_owned), certificate: peer.certificate.clone(), client: Some(peer.client()) };
+                let credentials = Credentials { token: token.map(str::to_owned), certificate: peer.certificate.clone(), client: Some(peer.client()), ..Credentials::default() };
                 let device = DeviceId::new(device)?;
                 log_in(device, credentials, router).await
             }
@@ -62,14 +62,16 @@ impl AdapterLogin {
     }
 
     /// Whether the credential still exists and has its permission. Does not check the expiry time.
-    pub(super) fn is_valid(&self, router: &Router) -> bool {
+    pub(super) async fn is_valid(&self, router: &Router) -> Result<bool, HubError> {
         match self {
             Self::Policy(principal) => {
                 let permissions = router.policies().permissions_of(principal.key);
-                permissions.contains(Permissions::GATEWAY_CONNECT)
+                Ok(permissions.contains(Permissions::GATEWAY_CONNECT))
             }
             Self::EdgeDevice(login) => {
-                router.is_valid(&IdentityId::device(login.device.clone()), login.credential)
+                router
+                    .check_credential(&IdentityId::device(login.device.clone()), login.credential)
+                    .await
             }
         }
     }
@@ -95,7 +97,7 @@ fn policy(token: &str, router: &Router) -> Result<Principal, HubError> {
     let token = SasToken::parse(token)?;
     let principal =
         authenticate_policy(&token, router.hub_host(), &router.policies(), clock::now())?;
-    principal.check(Permissions::GATEWAY_CONNECT, "", router)?;
+    principal.check(Permissions::GATEWAY_CONNECT, "", &AnyId)?;
     Ok(principal)
 }
 
@@ -110,6 +112,5 @@ async fn log_in(
     router: &Router,
 ) -> Result<AdapterLogin, HubError> {
     let login = router.call(LogInEdgeDevice { device, credentials }).await?;
-    router.wait_until_known(&IdentityId::device(login.device.clone()), login.credential).await;
     Ok(AdapterLogin::EdgeDevice(login))
 }

@@ -232,7 +232,9 @@ pub(super) fn detach_reason(reason: CloseReason) -> v1::detached::Reason {
         CloseReason::Deleted => Reason::Deleted,
         CloseReason::Rekeyed => Reason::Rekeyed,
         CloseReason::Slow => Reason::Slow,
-        CloseReason::ShuttingDown | CloseReason::NodeLost => Reason::ShuttingDown,
+        CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::Rebalanced => {
+            Reason::ShuttingDown
+        }
         CloseReason::Operator => Reason::Operator,
     }
 }

@@ -63,9 +63,7 @@ struct Stall {
 
 /// Writes a report of an adapter to the device log. The adapter has logged in, so it counts like the device.
 pub(super) fn record(report: Report, router: &Router) {
-    let is_registered =
-        report.identity.as_ref().is_some_and(|identity| router.is_registered(&identity.device));
-    device_log::add(report, if is_registered { Standing::LoggedIn } else { Standing::Unknown });
+    router.record_as(report, Standing::LoggedIn);
 }
 
 /// Creates the queue of a stream of this connection. `record_claim` writes to the device log.

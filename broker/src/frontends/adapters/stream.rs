@@ -78,6 +78,8 @@ enum End {
     Memory,
     /// The credentials of the adapter have expired or were removed.
     Revoked(&'static str),
+    /// The credentials of the adapter cannot be checked.
+    NoLeader,
     ShuttingDown,
 }
 
@@ -89,7 +91,7 @@ impl End {
             Self::Stalled => "write_stalled",
             Self::Memory => "memory",
             Self::Revoked(_) => "revoked",
-            Self::ShuttingDown => "shutting_down",
+            Self::NoLeader | Self::ShuttingDown => "shutting_down",
         }
     }
 }
@@ -142,6 +144,9 @@ impl AdapterStream {
             End::Revoked(why) => {
                 self.tasks.abort_all();
                 Some(Status::unauthenticated(why))
+            }
+            End::NoLeader => {
+                Some(Status::unavailable("the partition of the adapter has no leader"))
             }
             End::ShuttingDown => Some(Status::unavailable("the hub is shutting down")),
         };
@@ -334,11 +339,13 @@ async fn review(
         if connection.must_close() {
             return End::Memory;
         }
-        let login = login.borrow();
-        if !login.is_valid(&context.router) {
-            return End::Revoked("the credentials of the adapter were removed");
+        let current = login.borrow().clone();
+        match current.is_valid(&context.router).await {
+            Ok(true) => {}
+            Ok(false) => return End::Revoked("the credentials of the adapter were removed"),
+            Err(_) => return End::NoLeader,
         }
-        if deadline(login.expires(), context) <= Instant::now() {
+        if deadline(login.borrow().expires(), context) <= Instant::now() {
             return End::Revoked("the token of the adapter has expired");
         }
     }

@@ -28,7 +28,7 @@ use super::replies::Replies;
 use super::service::Services;
 use super::socket::{Socket, SocketEnd};
 use super::token_validator::TokenValidator;
-use super::tokens::Revocations;
+use super::tokens::{Review, Revocations};
 use super::{AMQPS_PORT, AmqpContext, OPEN_TIME_FACTOR, address, eventhub, millis};
 use crate::clock;
 use crate::device_log::{Cause, Event, Report};
@@ -68,6 +68,7 @@ pub(super) struct ClientConnection<S> {
     pub(super) token_due: Option<Instant>,
     /// When to check the tokens of devices without links again.
     pub(super) review_due: Option<Instant>,
+    pub(super) review: Option<Review>,
     /// When to detach redirected receivers that have not granted credit.
     pub(super) redirect_due: Option<Instant>,
     /// Set while input waits for the facts of the hub: when to look again.
@@ -112,6 +113,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             plain: false,
             token_due: None,
             review_due: None,
+            review: None,
             redirect_due: None,
             facts_due: None,
             tokens_end: None,
@@ -326,6 +328,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         }
         moved |= self.devices.wake_queue().poll(cx);
         moved |= self.poll_receivers(cx) | self.poll_revocations(cx) | self.replies.poll(cx);
+        moved |= self.poll_review(cx);
         moved |= self.login.must_close() && self.connection.is_open();
         if let Some(services) = &mut self.services {
             moved |= services.poll(cx, &mut self.connection, &self.context.options.router);
@@ -428,6 +431,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             token: self.grants.token_of(&identity, now).map(str::to_owned),
             certificate: certificate.clone(),
             client: Some(self.devices.client),
+            ..Credentials::default()
         };
         Some((identity, credentials))
     }
@@ -447,7 +451,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
         }
         let Some(reason) = self.devices.take_last_removal() else { return };
-        if self.grants.len() > 1 || !self.links.values().all(Link::is_cbs) {
+        if reason != CloseReason::Rebalanced
+            && (self.grants.len() > 1 || !self.links.values().all(Link::is_cbs))
+        {
             return;
         }
         let (condition, text) = match reason {
@@ -458,6 +464,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed => {
                 (condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
             }
+            CloseReason::Rebalanced => return self.leave(),
             CloseReason::Slow | CloseReason::ShuttingDown | CloseReason::NodeLost => return,
         };
         self.close_with(Error::new(condition, text));

@@ -141,19 +141,18 @@ impl Grants {
         });
     }
 
-    /// Whether any token is valid and its credential still exists. `is_valid` checks the credentials of devices and
-    /// modules.
-    pub(super) fn any_valid(
+    /// The credentials of all valid tokens, with the identities that own them. `None` if a valid token needs no such credential.
+    pub(super) fn list_credentials(
         &self,
         now: UnixMs,
-        is_valid: impl Fn(&IdentityId, CredentialMark) -> bool,
-    ) -> bool {
-        self.live(now).any(|grant| match (&grant.bearer, grant.credential) {
-            (Bearer::Identity(identity), Some(credential)) => {
-                is_valid(grant.gateway.as_deref().unwrap_or(identity), credential)
+    ) -> Option<Vec<(IdentityId, CredentialMark)>> {
+        let credentials = self.live(now).map(|grant| match &grant.bearer {
+            Bearer::Identity(identity) => {
+                Some((grant.gateway.as_deref().unwrap_or(identity).clone(), grant.credential?))
             }
-            (Bearer::Identity(_) | Bearer::Policy(_), _) => true,
-        })
+            Bearer::Policy(_) => None,
+        });
+        credentials.collect()
     }
 
     /// Whether any token belongs to a device or module.

@@ -70,6 +70,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             token: None,
             certificate: self.certificate.clone(),
             client: Some(self.devices.client),
+            ..Credentials::default()
         };
         let mut applicant = Applicant {
             credentials,

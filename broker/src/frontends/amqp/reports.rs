@@ -11,7 +11,7 @@ use super::listener::CloseCause;
 use super::requests::{Request, Response};
 use super::socket::SocketEnd;
 use crate::clock;
-use crate::device_log::{self, Cause, Event, Report, find_identity, parse_identity};
+use crate::device_log::{self, Cause, Event, Report, Standing, find_identity, parse_identity};
 
 /// The report about an AMQP error that the hub or the client has sent.
 pub(super) fn report_error(event: Event, error: &Error) -> Report {
@@ -67,9 +67,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         let is_device = user.contains('@');
         let report = Report::new(Event::ConnectionRefused, cause, &format!("user name {user:?}"));
         let report = report.with_identity(identity.clone()).with_client(self.devices.client);
-        self.context.options.router.run_after_reply(move |router| {
-            if is_device || router.is_registered(&identity.device) {
-                router.record_claim(report);
+        self.context.options.router.find_registered(vec![identity], move |registered| {
+            if !registered.is_empty() {
+                device_log::add(report, Standing::Claimed);
+            } else if is_device {
+                device_log::add(report, Standing::Unknown);
             }
         });
     }

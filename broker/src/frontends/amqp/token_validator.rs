@@ -154,15 +154,16 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
     let mut refused =
         HubError::Unauthorized("token does not identify a device or policy".to_owned());
     // One wrong guess among several is no problem. If all fail, the most likely one is repeated for the device log.
-    let guesses =
-        identities.iter().filter(|_| identities.len() > 1).map(|identity| (identity, None));
-    let likely = std::iter::once_with(|| find_likely(&identities, &router)).flatten();
-    for (identity, client) in guesses.chain(likely.map(|identity| (identity, Some(client)))) {
+    let guesses = if identities.len() > 1 { &identities[..] } else { &[] };
+    for attempt in 0..=guesses.len() {
+        let (identity, client) = match guesses.get(attempt) {
+            None => (find_likely(guesses, &router).await.or(identities.last()), Some(client)),
+            guess => (guess, None),
+        };
+        let Some(identity) = identity else { break };
         let credentials = Credentials { client, ..Credentials::token(token.clone()) };
         match router.call(AuthenticateClient { identity: identity.clone(), credentials }).await {
             Ok(connected) => {
-                let owner = connected.gateway.as_deref().unwrap_or(identity);
-                router.wait_until_known(owner, connected.credential).await;
                 let expires = connected.token_expires.unwrap_or_default();
                 let bearer = policy.map_or(Bearer::Identity(identity.clone()), Bearer::Policy);
                 let credential = Some(connected.credential);
@@ -188,10 +189,14 @@ async fn validate(router: Router, presented: PresentedToken, client: Client) -> 
     Err(refused)
 }
 
-/// The last reading of an id whose device is registered, or else the last one.
-fn find_likely<'a>(identities: &'a [IdentityId], router: &Router) -> Option<&'a IdentityId> {
-    let mut candidates = identities.iter().filter(|_| identities.len() > 1);
-    candidates.rfind(|identity| router.is_registered(&identity.device)).or(identities.last())
+/// The last reading of an id whose device is registered.
+async fn find_likely<'a>(identities: &'a [IdentityId], router: &Router) -> Option<&'a IdentityId> {
+    for identity in identities.iter().rev() {
+        if router.is_registered(&identity.device).await {
+            return Some(identity);
+        }
+    }
+    None
 }
 
 /// The status code for a refused token (device-protocols.md 3.3). An unknown device has the same one as a wrong key. Only

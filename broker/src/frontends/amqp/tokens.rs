@@ -6,7 +6,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ironhub_domain::HubError;
-use ironhub_domain::auth::Permissions;
+use ironhub_domain::auth::{CredentialMark, Permissions};
+use ironhub_domain::ids::IdentityId;
 use ironhub_wire::amqp::{DeliveryState, Error, LinkId, Text, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
@@ -18,9 +19,10 @@ use super::grants::Bearer;
 use super::links::Link;
 use super::requests::Response;
 use super::token_validator::{self, PutToken, TokenSource, ValidToken};
-use super::{AmqpContext, metrics};
+use super::{AmqpContext, errors, metrics};
 use crate::clock;
 use crate::net::Identity;
+use crate::router::Router;
 use crate::router::request::Credentials;
 
 /// Interval for checking the tokens of devices without links.
@@ -30,6 +32,21 @@ const FACTS_CHECK: Duration = Duration::from_millis(50);
 
 /// Resolves when shared access policies have changed, and returns the receiver for the next change.
 pub(super) type Revocations = Pin<Box<dyn Future<Output = Option<watch::Receiver<u64>>>>>;
+
+/// Resolves to whether the credential of any token still exists.
+pub(super) type Review = Pin<Box<dyn Future<Output = Result<bool, HubError>>>>;
+
+async fn is_any_valid(
+    router: Router,
+    credentials: Vec<(IdentityId, CredentialMark)>,
+) -> Result<bool, HubError> {
+    for (identity, credential) in credentials.iter().rev() {
+        if router.check_credential(identity, *credential).await? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
 
 /// Subscribes to future changes.
 fn changes_of(context: &AmqpContext) -> Revocations {
@@ -156,12 +173,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         self.grants
             .put(token, now)
             .map_err(|error| Response::error(403, None, &error.to_string()))?;
-        self.token_due = None;
+        (self.token_due, self.review) = (None, None);
         self.tokens_end = self.grants.next_end(now);
         let credentials = Credentials {
             token: Some(token.token.clone()),
             certificate: self.certificate.clone(),
-            client: None,
+            ..Credentials::default()
         };
         self.devices.renew(|identity| token.bearer.may_act_as(identity), &credentials);
         Ok(())
@@ -226,19 +243,39 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     fn review_unused_tokens(&mut self) {
         let is_unused = self.connection.is_open() && !self.devices.any_open();
         if !is_unused || !self.grants.any_of_identity() {
-            self.review_due = None;
+            (self.review_due, self.review) = (None, None);
             return;
         }
         let now = Instant::now();
         if now < *self.review_due.get_or_insert(now + REVIEW_EVERY) {
             return;
         }
-        self.review_due = Some(now + REVIEW_EVERY);
-        let router = &self.context.options.router;
-        if !self.grants.any_valid(clock::now(), |identity, mark| router.is_valid(identity, mark)) {
-            let text = "the device's credentials were revoked";
-            self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+        // All connections ask at the same moment, so that they share frames and quorum reads.
+        self.review_due = Some(clock::sleep_aligned(REVIEW_EVERY).deadline());
+        if self.review.is_none()
+            && let Some(credentials) = self.grants.list_credentials(clock::now())
+        {
+            self.review =
+                Some(Box::pin(is_any_valid(self.context.options.router.clone(), credentials)));
         }
+    }
+
+    /// Returns true if the review of the tokens has closed the connection.
+    pub(super) fn poll_review(&mut self, cx: &mut Context<'_>) -> bool {
+        let Some(Poll::Ready(outcome)) =
+            self.review.as_mut().map(|review| review.as_mut().poll(cx))
+        else {
+            return false;
+        };
+        self.review = None;
+        self.close_with(match outcome {
+            Ok(true) => return false,
+            Ok(false) => {
+                Error::new(condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
+            }
+            Err(error) => errors::error(&error),
+        });
+        true
     }
 
     /// Starts the login timeout again if the connection has neither tokens nor devices. This happens when a client with

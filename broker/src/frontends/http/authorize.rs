@@ -107,7 +107,12 @@ pub(super) fn read_credentials(head: &Parts) -> Result<Credentials, (Cause, &'st
             "the request has no Authorization header, and the connection no client certificate";
         return Err((Cause::TokenMissing, why));
     }
-    Ok(Credentials { token: token.map(str::to_owned), certificate, client: reports::client(head) })
+    Ok(Credentials {
+        token: token.map(str::to_owned),
+        certificate,
+        client: reports::client(head),
+        ..Credentials::default()
+    })
 }
 
 /// Whether the token was signed with the key of a shared access policy.

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use http_body_util::Full;
 use hyper::header::{CONNECTION, HeaderValue};
 use hyper::service::service_fn;
@@ -14,6 +15,7 @@ use hyper::{Method, Request, StatusCode, Version};
 use hyper_util::rt::TokioIo;
 use ironhub_api::replies::cluster::ClusterStatus;
 use ironhub_api::replies::status::Readiness;
+use ironhub_domain::ids::PartitionId;
 use metrics_exporter_prometheus::PrometheusHandle;
 use serde_json::{Value, json};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -47,12 +49,14 @@ static LAST_READ: Mutex<Option<(Instant, bool)>> = Mutex::const_new(None);
 /// Returns the reasons for which the node is not ready. Empty if it is ready.
 pub type ReadyCheck = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 /// Returns the state of the cluster, as this node knows it (design.md 8: nodes and partitions).
-pub type StatusSource = Box<dyn Fn() -> ClusterStatus + Send + Sync>;
+pub type StatusSource = Box<dyn Fn() -> BoxFuture<'static, ClusterStatus> + Send + Sync>;
 
 /// Data that all connections of the admin listener share.
 pub struct AdminContext {
     /// Called for each `GET /health/ready`; must not block.
     pub not_ready: ReadyCheck,
+    /// Returns the partitions without a leader, for a node that is ready; must not block.
+    pub leaderless: Box<dyn Fn() -> Vec<PartitionId> + Send + Sync>,
     /// Called for each `GET /cluster`; must not block.
     pub cluster: StatusSource,
     /// Renders `GET /metrics`.
@@ -81,7 +85,7 @@ where
         async move {
             let is_live = request.uri().path() != LIVE || is_readable(&context.ca_file).await;
             let mut reply = if is_live {
-                answer(&request, &context)
+                answer(&request, &context).await
             } else {
                 json_reply(
                     StatusCode::SERVICE_UNAVAILABLE,
@@ -137,14 +141,14 @@ async fn can_read(file: &Path) -> bool {
 }
 
 /// Handles a request. `live` means that the process responds and can read its data directory, and `ready` that it accepts clients.
-pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
+pub async fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
     let path = request.uri().path();
     let path = path.strip_suffix('/').unwrap_or(path);
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     match path {
         LIVE if is_read => json_reply(StatusCode::OK, &json!({"status": "live"})),
-        "/health/ready" if is_read => ready((context.not_ready)(), &(context.cluster)()),
-        "/cluster" if is_read => json_reply(StatusCode::OK, &json!((context.cluster)())),
+        "/health/ready" if is_read => ready((context.not_ready)(), (context.leaderless)()),
+        "/cluster" if is_read => json_reply(StatusCode::OK, &json!((context.cluster)().await)),
         "/metrics" if is_read => content_reply(PROMETHEUS_TEXT, context.metrics.render()),
         "/ca.pem" if is_read => certificate_authority(&context.ca_file),
         LIVE | "/health/ready" | "/cluster" | "/metrics" | "/ca.pem" => {
@@ -158,10 +162,8 @@ pub fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
 }
 
 /// A ready node also names the partitions whose devices it refuses.
-fn ready(reasons: Vec<String>, cluster: &ClusterStatus) -> Reply {
+fn ready(reasons: Vec<String>, partitions_without_leader: Vec<PartitionId>) -> Reply {
     if reasons.is_empty() {
-        let leaderless = cluster.partitions.iter().filter(|partition| partition.leader.is_none());
-        let partitions_without_leader = leaderless.map(|partition| partition.name).collect();
         json_reply(StatusCode::OK, &json!(Readiness::Ready { partitions_without_leader }))
     } else {
         json_reply(StatusCode::SERVICE_UNAVAILABLE, &json!(Readiness::NotReady { reasons }))
@@ -199,13 +201,14 @@ mod tests {
         metrics::with_local_recorder(&recorder, || metrics::counter!("seen").increment(3));
         let context = AdminContext {
             not_ready: Box::new(move || reasons.clone()),
-            cluster: Box::new(ClusterStatus::default),
+            leaderless: Box::new(Vec::new),
+            cluster: Box::new(|| Box::pin(async { ClusterStatus::default() })),
             metrics: recorder.handle(),
             ca_file: "missing/ca.pem".into(),
             draining: watch::channel(false).1,
         };
         let request = Request::builder().method(method).uri(path).body(()).unwrap();
-        let reply = answer(&request, &context);
+        let reply = answer(&request, &context).await;
         assert_eq!(reply.status().as_u16(), status, "{path}");
         let body = reply.into_body().collect().await.unwrap().to_bytes();
         let body = String::from_utf8(body.to_vec()).unwrap();

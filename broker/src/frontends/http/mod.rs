@@ -48,7 +48,7 @@ pub use errors::Reply;
 pub use handle::{handle, wants_websocket};
 pub use health::{AdminContext, serve_admin};
 pub use listener::serve;
-pub use service::cluster::ClusterControl;
+pub use service::cluster::{ClusterControl, Resize};
 pub use service::diagnostics::LogLevelChange;
 pub use service::keys::{HubKey, KeyStep};
 

@@ -277,6 +277,7 @@ fn read<'a>(
         token: token.map(str::to_owned),
         certificate: peer.certificate.clone(),
         client: Some(peer.client()),
+        ..Credentials::default()
     };
     Ok((name, identity, credentials))
 }

@@ -110,7 +110,9 @@ impl Cause {
                 CloseReason::Disabled => "disabled",
                 CloseReason::Deleted => "deleted",
                 CloseReason::Rekeyed => "rekeyed",
-                CloseReason::ShuttingDown | CloseReason::NodeLost => "shutting_down",
+                CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::Rebalanced => {
+                    "shutting_down"
+                }
                 CloseReason::Slow => "slow",
                 CloseReason::Operator => "operator",
             },

@@ -52,6 +52,7 @@ impl Applicant {
             token: connect.password.map(|token| String::from_utf8_lossy(token).into_owned()),
             certificate: peer.certificate.clone(),
             client: Some(peer.client()),
+            ..Credentials::default()
         };
         Some(Self {
             id_scope: path.id_scope.to_owned(),

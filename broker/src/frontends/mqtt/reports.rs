@@ -35,18 +35,16 @@ pub(super) fn record_refusal(
     };
     let report = Report::new(Event::ConnectionRefused, cause, &detail).with_client(client);
     // If the client id and the user name differ, people may look for either one.
-    let (registered, unknown): (Vec<_>, Vec<_>) =
-        (connect.into_iter().flat_map(claimed_identities))
-            .partition(|identity| router.is_registered(&identity.device));
-    if registered.is_empty() {
-        return device_log::add(
-            report.with_identity(unknown.into_iter().next()),
-            Standing::Unknown,
-        );
-    }
-    for identity in registered {
-        device_log::add(report.clone().with_identity(identity), Standing::Claimed);
-    }
+    let claimed = Vec::from_iter(connect.into_iter().flat_map(claimed_identities));
+    let first = claimed.first().cloned();
+    router.find_registered(claimed, move |registered| {
+        if registered.is_empty() {
+            return device_log::add(report.with_identity(first), Standing::Unknown);
+        }
+        for identity in registered {
+            device_log::add(report.clone().with_identity(identity), Standing::Claimed);
+        }
+    });
 }
 
 /// The identities in the user name and the client id of a CONNECT, one for each device.

@@ -138,7 +138,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     fn turn(&mut self, cx: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Result<(), Cause> {
         if let Some(reason) = self.inbox.poll_close_reason(cx) {
             match reason {
-                CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::TakenOver => {
+                CloseReason::ShuttingDown
+                | CloseReason::NodeLost
+                | CloseReason::Rebalanced
+                | CloseReason::TakenOver => {
                     self.start_closing(Cause::Owner(reason), true);
                 }
                 CloseReason::Disabled

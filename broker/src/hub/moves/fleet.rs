@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ironhub_api::requests::steps::GetAppliedIndex;
 use ironhub_api::requests::twins::SendC2d;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::Settlement;
@@ -48,7 +49,9 @@ fn nothing_is_lost_reordered_or_applied_twice() {
             devices.iter().map(|(client, identity)| work(cluster, client, identity, &is_over));
         let (counts, ()) = tokio::join!(join_all(work), faults);
         for partition in PartitionId::devices(2) {
-            cluster.node(1).leader.catch_up(partition).await.unwrap();
+            let leader = &cluster.node(1).leader;
+            let (_, index) = leader.call(GetAppliedIndex { partition }).await.unwrap();
+            leader.wait_until_applied(partition, index, Duration::from_secs(60)).await.unwrap();
         }
         let events = cluster.node(1).events(0).await;
         for ((client, identity), count) in devices.iter().zip(counts) {

@@ -4,6 +4,7 @@
 mod fleet;
 mod owners;
 mod sessions;
+mod without_replicas;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -80,7 +80,7 @@ fn a_leader_without_a_quorum_passes_a_read_to_its_successor() {
 
 #[test]
 fn a_count_on_a_node_that_lags_includes_every_acknowledged_device() {
-    check(&[(Defect::ReplicaNotCaughtUp, "device is missing")], async |cluster| {
+    check(&[], async |cluster| {
         cluster.change(|faults| faults.without_raft.extend([1]));
         cluster.node(2).create("new").await;
         let heal = async {

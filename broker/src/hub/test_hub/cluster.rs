@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use actix_rt::Arbiter;
+use ironhub_cluster::ReplicaId;
 use ironhub_cluster::partition::NodeConfig;
 use ironhub_domain::auth::PolicySet;
 use ironhub_domain::ids::{NodeId, PartitionId};
@@ -70,6 +71,15 @@ impl TestCluster {
                 node.state.partition(partition).transfer_leader(NodeId(to)).unwrap();
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Deletes the replicas of all device partitions on a node that does not lead them. The other two nodes remain a majority.
+    pub async fn delete_replicas(&self, id: u64) {
+        let hub = self.node(id);
+        for partition in PartitionId::devices(PARTITIONS) {
+            hub.node.destroy(partition.group(), ReplicaId::first(NodeId(id))).unwrap();
+            until(|| !hub.state.partition(partition).is_complete()).await;
         }
     }
 

@@ -142,10 +142,9 @@ impl Identities {
         };
         let identity = self.id(module);
         let facts = self.context.facts();
-        let ids = self.context.ids();
         let login = match gateway_login {
             Some(gateway_login) => VerifiedLogin::through_gateway(gateway_login, &identity),
-            None => verify_credentials(facts, &identity, &registered, credentials, &ids, now())?,
+            None => verify_credentials(facts, &identity, &registered, credentials, now())?,
         };
         self.check_enabled()?;
         Ok((login, generation.clone()))

@@ -378,7 +378,7 @@ fn reason_text(close: Option<CloseReason>) -> &'static str {
         Some(CloseReason::Deleted) => "deleted",
         Some(CloseReason::Rekeyed) => "rekeyed",
         Some(CloseReason::Slow) => "slow",
-        Some(CloseReason::ShuttingDown) => "nodeStopping",
+        Some(CloseReason::ShuttingDown | CloseReason::Rebalanced) => "nodeStopping",
         Some(CloseReason::Operator) => "operator",
         Some(CloseReason::NodeLost) => NODE_STOPPED,
     }

@@ -4,14 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
 use ironhub_domain::configuration::{Configuration, MetricResults};
-use ironhub_domain::query::Query;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::rollout::select_targets;
 use super::{Configurator, Leader, has_modules};
-use crate::leader::context::configuration_target;
-use crate::leader::query::Queries;
 
 /// Results are reused for this time.
 const REUSE_TIME: Duration = Duration::from_secs(1);
@@ -103,15 +101,15 @@ impl Configurator<'_> {
     /// Calculates the metrics. Those that fail are omitted.
     async fn count(self, configuration: &Configuration) -> MetricResults {
         let id = &configuration.id;
-        let queries = self.leader.current_queries().await;
-        let targeted = match configuration_target(configuration) {
-            Ok(target) => queries.count_targets(&target).await.ok(),
-            Err(_) => None,
+        let queries = self.leader.queries();
+        let targeted = match select_targets(configuration) {
+            Some(targets) => queries.count(targets).await.ok(),
+            None => Some(0),
         };
-        let applied = count_query(&queries, &configuration.applied_query()).await;
+        let applied = queries.count_rows(&configuration.applied_query()).await.ok();
         let mut custom = BTreeMap::new();
         for (name, query) in &configuration.metrics {
-            custom.extend(count_query(&queries, query).await.map(|count| (name.clone(), count)));
+            custom.extend(queries.count_rows(query).await.ok().map(|count| (name.clone(), count)));
         }
         tracing::debug!(
             %id,
@@ -122,8 +120,4 @@ impl Configurator<'_> {
         );
         MetricResults { targeted, applied, custom }
     }
-}
-
-async fn count_query(queries: &Queries, text: &str) -> Option<u64> {
-    queries.count_rows(&Query::parse(text).ok()?).await.ok()
 }

@@ -3,28 +3,29 @@
 //! A twin that changes is updated by its actor. The rollout handles all other twins. It reads only twins that a
 //! configuration targets or was applied to, and activates only the actors of twins that need an update. The document of
 //! the configuration shows whether the rollout is complete. If the node stops before that, the rollout starts again,
-//! and skips twins that are already up to date. After leaders have moved, all configurations are rolled out, because some
-//! twins may have changed just before.
+//! and skips twins that are already up to date. Each leader updates its own partition. It also checks all configurations
+//! once in each term, because some twins may have changed just before.
 
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use ironhub_api::requests::steps::ConfigureTwin;
-use ironhub_api::views::Cursor;
+use ironhub_api::requests::reads::{ScanOutput, ScanPartition, SelectionText};
+use ironhub_api::requests::steps::RollOut;
 use ironhub_domain::HubError;
+use ironhub_domain::configuration::{Configuration, TargetCondition, TargetSource};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{IdentityId, PartitionId};
-use ironhub_domain::query::{Condition, Dialect, Source, Target};
 use ironhub_domain::registry::IfMatch;
 
 use super::{ConfigurationDocument, Configurator};
-use crate::leader::context::configuration_target;
-use crate::leader::{internal_error, run_blocking};
+use crate::leader::query::start_of;
+use crate::leader::run_blocking;
+use crate::leader::system::QUIET_TIME;
 use crate::metrics::configurations as meters;
 
 /// Number of twins that are read at a time.
 const PAGE: usize = 256;
-/// Maximum number of twins that are updated at the same time.
+/// Maximum number of twins of a partition that are updated at the same time.
 const UPDATES_AT_ONCE: usize = 16;
 /// Delay before a failed rollout is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -33,17 +34,13 @@ impl Configurator<'_> {
     /// Rolls out changed configurations, until dropped.
     pub(crate) async fn keep_rolled_out(self) {
         let mut changes = self.leader.state.watch_documents(DocumentKind::Configuration);
-        let mut moved = Box::pin(self.leader.wait_for_moves());
-        let mut everything = true;
         loop {
             changes.mark_unchanged();
-            match self.roll_out_all(everything).await {
+            let moved = self.leader.wait_for_moves();
+            match self.roll_out_all().await {
                 Ok(()) => tokio::select! {
-                    _ = changes.changed() => everything = false,
-                    () = &mut moved => {
-                        moved.set(self.leader.wait_for_moves());
-                        everything = true;
-                    }
+                    _ = changes.changed() => {}
+                    () = moved => {}
                 },
                 Err(HubError::ShuttingDown) => return,
                 Err(error) => {
@@ -54,10 +51,10 @@ impl Configurator<'_> {
         }
     }
 
-    /// Rolls out the configurations that are not complete, or all.
-    async fn roll_out_all(self, everything: bool) -> Result<(), HubError> {
+    /// Rolls out the configurations that are not complete.
+    async fn roll_out_all(self) -> Result<(), HubError> {
         for document in self.leader.state.configuration_documents()? {
-            if document.stored.rolled_out && !everything {
+            if document.stored.rolled_out {
                 continue;
             }
             let id = document.stored.id.clone();
@@ -66,7 +63,7 @@ impl Configurator<'_> {
             meters::set_rolling_out(true);
             let done = self.roll_out(&document).await;
             meters::set_rolling_out(false);
-            if done? && !document.stored.rolled_out {
+            if done? {
                 tracing::info!(%id, "configuration rolled out");
                 self.mark_rolled_out(document).await?;
             }
@@ -99,52 +96,74 @@ impl Configurator<'_> {
 
     /// Returns whether it has reached all partitions.
     async fn roll_out(self, document: &ConfigurationDocument) -> Result<bool, HubError> {
-        let mut is_complete = true;
-        if let Some(configuration) = &document.stored.configuration {
-            let target = configuration_target(configuration).map_err(internal_error)?;
-            is_complete &= self.visit(&target).await?;
-        }
-        // Twins to which the configuration was applied but which may no longer be targets.
-        let text = format!("IS_DEFINED(configurations.[[{}]].status)", document.stored.id);
-        for source in [Source::Devices, Source::Modules] {
-            let condition = Condition::parse(&text, Dialect::Rows(source));
-            let condition = condition.map_err(internal_error)?;
-            is_complete &= self.visit(&Target::Where(source, condition)).await?;
-        }
-        Ok(is_complete)
+        let links = &self.leader.state.links;
+        let calls = stream::iter(self.leader.device_partitions()).map(|partition| async move {
+            let configuration = document.stored.id.to_string();
+            match self.leader.call(RollOut { partition, configuration }).await {
+                // The rollout is repeated when the partition has a leader again.
+                Err(HubError::NoLeader { .. }) if links.leaders.get(partition).is_none() => {
+                    Ok(false)
+                }
+                result => result.map(|()| true),
+            }
+        });
+        let results: Vec<_> = calls.buffer_unordered(links.nodes().len()).collect().await;
+        results.into_iter().try_fold(true, |all, one| Ok(one? && all))
     }
 
-    /// Updates all twins of the target. If some fail, the others are still updated, and the first error is returned.
-    /// Returns whether it has reached all partitions.
-    async fn visit(self, target: &Target) -> Result<bool, HubError> {
-        let mut is_complete = true;
-        let queries = self.leader.current_queries().await;
-        let mut after = None;
+    /// Applies all configurations to a partition that this node has begun to lead.
+    pub(crate) async fn review_partition(self, partition: PartitionId) {
+        tokio::time::sleep(QUIET_TIME).await;
+        while let Err(error) = self.try_review_partition(partition).await {
+            tracing::debug!(%partition, %error, "failed to apply the configurations; it will be retried");
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    }
+
+    async fn try_review_partition(self, partition: PartitionId) -> Result<(), HubError> {
+        self.leader.wait_for_facts().await?;
+        let _turn = self.leader.state.twin_review.lock().await;
+        for document in self.leader.state.configuration_documents()? {
+            self.roll_out_in(partition, document.stored.id.as_str()).await?;
+        }
+        Ok(())
+    }
+
+    /// Rolls out a configuration in a partition that this node leads.
+    pub(in crate::leader) async fn roll_out_in(
+        self,
+        partition: PartitionId,
+        id: &str,
+    ) -> Result<(), HubError> {
+        let document = self.leader.state.configuration_document(id)?;
+        let targets = document.and_then(|document| select_targets(&document.stored.configuration?));
+        // Twins to which the configuration was applied but which may no longer be targets.
+        let applied = format!("IS_DEFINED(configurations.[[{id}]].status)");
+        let applied = [SelectionText::Devices(applied.clone()), SelectionText::Modules(applied)];
+        for selection in targets.into_iter().chain(applied) {
+            self.visit(partition, selection).await?;
+        }
+        Ok(())
+    }
+
+    /// Updates the selected twins. If some fail, the others are still updated, and the first error is returned.
+    async fn visit(self, partition: PartitionId, selection: SelectionText) -> Result<(), HubError> {
+        let mut next = Some(start_of(partition));
         let mut outcome = Ok(());
-        loop {
-            let (found, next) = match queries.targets(target, after, PAGE).await {
-                // The rollout continues with the next partition. This one gets everything when it has a leader
-                // again.
-                Err(HubError::NoLeader { partition })
-                    if partition != PartitionId::System
-                        && self.leader.state.links.leaders.get(partition).is_none() =>
-                {
-                    is_complete = false;
-                    (Vec::new(), Some(Cursor { partition: partition.next(), after: None }))
-                }
-                targets => targets?,
-            };
-            let results: Vec<_> = stream::iter(self.outdated_twins(found).await?)
-                .map(|identity| self.leader.call(ConfigureTwin { identity }))
+        while let Some(from) = next {
+            let output = ScanOutput::Identities(PAGE);
+            let request =
+                ScanPartition { from, selection: selection.clone(), output, is_short: false };
+            let found = self.leader.queries().scan_partition(request).await?;
+            let results: Vec<_> = stream::iter(self.outdated_twins(found.identities).await?)
+                .map(|identity| self.configure(identity))
                 .buffer_unordered(UPDATES_AT_ONCE)
                 .collect()
                 .await;
             outcome = results.into_iter().fold(outcome, Result::and);
-            after = next;
-            if after.is_none() {
-                return outcome.map(|()| is_complete);
-            }
+            next = found.next;
         }
+        outcome
     }
 
     async fn outdated_twins(
@@ -163,7 +182,8 @@ impl Configurator<'_> {
         .await
     }
 
-    pub(in crate::leader) async fn configure(self, identity: IdentityId) -> Result<(), HubError> {
+    async fn configure(self, identity: IdentityId) -> Result<(), HubError> {
+        self.leader.wait_for_facts().await?;
         let configured = match self.leader.existing_actor(&identity.device) {
             Ok(handle) => {
                 let module = identity.module;
@@ -177,4 +197,22 @@ impl Configurator<'_> {
             other => other,
         }
     }
+}
+
+/// The targets of a configuration, or `None` if its condition is empty.
+pub(super) fn select_targets(configuration: &Configuration) -> Option<SelectionText> {
+    let target = configuration.target();
+    Some(match (&target.condition, target.source) {
+        (TargetCondition::Nothing, _) => return None,
+        (TargetCondition::All, TargetSource::Devices) => SelectionText::Job("*".into()),
+        (TargetCondition::All, TargetSource::Modules) => {
+            SelectionText::Job("FROM devices.modules".into())
+        }
+        (TargetCondition::Where(text), TargetSource::Devices) => {
+            SelectionText::Devices(text.to_string())
+        }
+        (TargetCondition::Where(text), TargetSource::Modules) => {
+            SelectionText::Modules(text.to_string())
+        }
+    })
 }

@@ -29,7 +29,7 @@ pub(crate) use in_flight::{Admission, Budget, counted_bytes};
 pub(crate) use lease::LEASE_TIME;
 pub(crate) use partition::PartitionContext;
 pub(super) use partition::unexpected_outcome;
-pub(super) use recent_activity::{FetchActivity, UnsavedActivity};
+pub(super) use recent_activity::UnsavedActivity;
 pub(crate) use rounds::UsedShare;
 pub(super) use routes::Routes;
 pub(super) use taps::{Activity, Note, Tap, Telemetry};

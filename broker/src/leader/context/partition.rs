@@ -15,7 +15,7 @@ use tokio::sync::oneshot;
 
 use super::facts::NodeFacts;
 use super::in_flight::Budget;
-use super::recent_activity::{FetchActivity, RecentActivity};
+use super::recent_activity::RecentActivity;
 use super::resumes::Resumes;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, commands, records};
@@ -43,18 +43,6 @@ impl PartitionContext {
         let recent_activity = Arc::default();
         let budget = Budget::new(facts.condition.rounds.clone());
         Arc::new(Self { partition, store, facts, budget, recent_activity, resumes })
-    }
-
-    /// The context for one query, which reads `store`, and gets the recent activity from the leader.
-    pub(crate) fn for_query(&self, store: Arc<dyn StateStore>, fetch: FetchActivity) -> Arc<Self> {
-        Arc::new(Self {
-            partition: self.partition.clone(),
-            store,
-            facts: self.facts.clone(),
-            budget: self.budget.clone(),
-            recent_activity: Arc::new(RecentActivity::of_leader(fetch)),
-            resumes: Resumes::new(true),
-        })
     }
 
     pub(crate) fn resumes(&self) -> &Resumes {
@@ -98,11 +86,6 @@ impl PartitionContext {
         read: impl FnOnce(&dyn StateStore, PartitionId) -> Result<T, StorageError>,
     ) -> Result<T, HubError> {
         read(&*self.store, self.partition.id()).map_err(hub_error)
-    }
-
-    /// The ids that are registered in any partition.
-    pub(crate) fn ids(&self) -> records::AppliedIds<'_> {
-        records::AppliedIds { store: &*self.store, partitions: self.facts.partitions }
     }
 
     /// Loads a device identity from the applied records.

@@ -9,7 +9,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
@@ -18,32 +17,9 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub(crate) struct RecentActivity {
     times: Mutex<HashMap<IdentityId, Arc<AtomicU64>>>,
-    /// Set if another node leads.
-    fetch: Option<FetchActivity>,
 }
 
-/// Asks the leader for the recent activity of some identities. Blocks.
-pub(crate) type FetchActivity =
-    Box<dyn Fn(Vec<IdentityId>) -> Result<Vec<(IdentityId, UnixMs)>, HubError> + Send + Sync>;
-
 impl RecentActivity {
-    pub(super) fn of_leader(fetch: FetchActivity) -> Self {
-        Self { times: Mutex::default(), fetch: Some(fetch) }
-    }
-
-    /// Makes [`Self::last_activity`] current for these identities. Blocks if another node leads.
-    pub(crate) fn load(
-        &self,
-        identities: impl Iterator<Item = IdentityId>,
-    ) -> Result<(), HubError> {
-        let Some(fetch) = &self.fetch else { return Ok(()) };
-        let identities: Vec<_> = identities.collect();
-        let times = if identities.is_empty() { Vec::new() } else { fetch(identities)? };
-        *self.times.lock() =
-            times.into_iter().map(|(id, at)| (id, Arc::new(at.0.into()))).collect();
-        Ok(())
-    }
-
     /// Adds an identity. Queries use its time until the returned guard is dropped.
     pub(crate) fn insert(self: &Arc<Self>, identity: IdentityId, at: UnixMs) -> UnsavedActivity {
         let last = Arc::new(AtomicU64::new(at.0));

@@ -15,6 +15,7 @@ use ironhub_api::requests::jobs::*;
 use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
 use ironhub_api::requests::provisioning::*;
+use ironhub_api::requests::reads::*;
 use ironhub_api::requests::receivers::*;
 use ironhub_api::requests::registry::*;
 use ironhub_api::requests::steps::*;
@@ -25,11 +26,11 @@ use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::job::transfer::TransferEvent;
 use ironhub_domain::partition::Command;
-use ironhub_domain::query::Target;
 use ironhub_domain::registry::IfMatch;
 
 use crate::leader::Leader;
 use crate::links::Terms;
+use crate::partition::records;
 
 use crate::clock;
 
@@ -104,9 +105,9 @@ answers! { leader:
     ChangeRegistry { items } => Ok(leader.registry().bulk(items).await);
     RegenerateKeys { request } => Ok(leader.registry().regenerate_keys(&request).await);
     RunQuery { policy, text, rows_max, continuation } => {
-        leader.current_queries().await.page(&policy, &text, rows_max, continuation.as_deref()).await
+        leader.queries().page(&policy, &text, rows_max, continuation.as_deref()).await
     };
-    CountRegistry {} => leader.current_queries().await.counts();
+    CountRegistry {} => leader.queries().counts().await;
 
     GetTwin { identity } => leader.devices().twin(&identity).await;
     UpdateTwin { identity, update, if_match } => {
@@ -189,10 +190,7 @@ answers! { leader:
     DeleteJob { id } => leader.jobs().delete_job(&id).await;
     CountJob { id } => leader.jobs().job_statistics(&id).await;
     UpdateJobRows { job, action } => leader.jobs().update_job_rows(&job, action).await;
-    FindTargets { condition, from, max } => {
-        let target = Target::of_job(&condition)?;
-        leader.current_queries().await.targets(&target, from, max).await
-    };
+    FindTargets { condition, from, max } => leader.queries().targets(&condition, from, max).await;
     AddTargets { job, job_type, identities } => leader.jobs().target_job(&job, job_type, identities).await;
     ListUnfinished { partition, job, after, max } => {
         leader.jobs().unfinished_targets(partition, job, after, max).await
@@ -217,7 +215,7 @@ answers! { leader:
     };
     ImportConfiguration { item } => leader.configurator().import_configuration(&item).await;
 
-    TakeNotices { kind } => Ok(leader.system()?.notices.take(leader, kind, clock::now()));
+    TakeNotices { kind } => Ok(leader.system()?.notices.take(leader, kind).await);
     SettleNotices { kind, lock, settlement } => {
         leader.system()?.notices.settle(leader, kind, lock, settlement, clock::now()).await
     };
@@ -251,7 +249,7 @@ answers! { leader:
         leader.system_records().delete_document(DocumentKind::LinkedHub, &host, IfMatch::Any).await
     };
     GetDeviceAuthority {} => leader.provisioner().device_authority().await;
-    CountProvisioning {} => leader.provisioner().count_provisioning();
+    CountProvisioning {} => leader.provisioner().count_provisioning().await;
     ListAttempts { id, max } => Ok(leader.provisioner().list_attempts(id.as_ref(), max));
 
     GetGateway { device, credential } => leader.gateways().gateway(&device, credential).await;
@@ -264,7 +262,10 @@ answers! { leader:
     };
     LogInEdgeDevice { device, credentials } => leader.gateways().log_in_edge_device(device, &credentials).await;
 
-    GetAppliedIndex { partition } => Ok(*leader.state.partition(partition).applied_index().borrow());
+    GetAppliedIndex { partition } => {
+        let index = *leader.state.partition(partition).applied_index().borrow();
+        Ok((leader.state.links.network.node(), index))
+    };
     StoreDevice { mode, request } => leader.registry().store_device(mode, request).await;
     StoreOperation { operation } => leader.registry().store_operation(operation).await;
     VerifyCredentials { identity, credentials } => {
@@ -275,7 +276,7 @@ answers! { leader:
     DispatchMethod { identity, call, id, repeated_after } => {
         leader.devices().dispatch_method(identity, call, id, repeated_after).await
     };
-    ConfigureTwin { identity } => leader.configurator().configure(identity).await;
+    RollOut { partition, configuration } => leader.configurator().roll_out_in(partition, &configuration).await;
     ChangeJobRows { partition, command } => leader.jobs().change_job_rows(partition, command).await;
     StoreJobEvent { key, job, correlation_id } => {
         let context = leader.state.context(&key);
@@ -288,12 +289,40 @@ answers! { leader:
         leader.change_partition(partition, &Command::DeleteStream(stream)).await.map(drop)
     };
     ChangeBlob { partition, command } => leader.change_blob(partition, command).await;
-    GetRecentActivity { partition, identities } => leader.registry().recent_activity(partition, identities);
 
-    RenewFacts { node } => leader.grant_lease(node);
+    ScanPartition { from, selection, output, is_short } => {
+        leader.queries().scan_partition(ScanPartition { from, selection, output, is_short }).await
+    };
+    CountDevices { partition } => leader.state.context_at(partition)?.read(records::counts);
+    ReadDevices { partition, after, max } => leader.registry().read_devices(partition, after, max).await;
+    CountJobRows { partition, jobs } => leader.jobs().count_rows(partition, jobs).await;
+    ReadChildren { partition, scope, after, max } => leader.gateways().children(partition, &scope, after, max, true).await;
+    CountDocuments { partition, kind, label } => {
+        leader.state.context_at(partition)?.read(|store, id| records::count_documents(store, id, kind, &label))
+    };
+    HasSimilarId { partition, modules_of, text, except } => {
+        let context = leader.state.context_at(partition)?;
+        context.read(|store, id| records::has_similar_id(store, id, modules_of.as_ref(), &text, &except))
+    };
+    IsRegistered { device } => Ok(leader.state.context(&device).load_identity(&device)?.is_some());
+    ReadNotices { partition, kind, from, max } => {
+        leader.state.context_at(partition)?.read(|store, id| records::notices(store, id, kind, from, max))
+    };
+    FindDeletedNotices { partition, kind, sequences } => {
+        leader.state.context_at(partition)?.read(|store, id| records::deleted_notices(store, id, kind, sequences))
+    };
+    GetBacklog { partition, stream, from } => leader.event_logs().read_backlog(partition, stream, from).await;
+    ReadBlobs { partition, read } => leader.read_blobs(partition, read).await;
+    FindFileShards {} => Ok(leader.find_file_shards().await);
+    ListFileShards { partition } => leader.list_file_shards(partition).await;
+    ListFiles { partition, shard } => leader.list_files(partition, shard).await;
+    ReadFiles { partition, ids } => leader.read_files(partition, ids).await;
+
+    RenewFacts { node } => leader.grant_lease(node).await;
     LoadFacts { version } => leader.load_version(version).await;
     GetEndpointHealth { endpoint } => Ok(leader.state.health.measure(&endpoint).await);
     GetKeyUse { devices } => Ok(leader.services()?.describe_key_use(devices));
+    CloseConnections { count, per_second } => Ok(leader.services()?.shed_connections(count, per_second));
     Administer { method, target, token } => {
         Ok(leader.services()?.administer(Administer { method, target, token }).await)
     };

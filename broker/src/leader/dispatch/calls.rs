@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
 use ironhub_api::requests::nodes::RenewFacts;
-use ironhub_api::requests::steps::{DispatchMethod, GetAppliedIndex};
+use ironhub_api::requests::steps::DispatchMethod;
 use ironhub_api::{Effect, Place, Request, wire};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
@@ -13,10 +13,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call_order::Turn;
 use crate::defects::Defect;
-use crate::leader::query::Queries;
 use crate::leader::{Answer, Leader};
 use crate::links::{Attempt, Target, Terms};
-use crate::partition::{GuardedStore, Partition};
+use crate::partition::Partition;
 
 /// Time for which a request waits for a leader. Longer than an election or the repair of a cut link, and shorter than the
 /// timeouts of SDKs.
@@ -31,6 +30,12 @@ const OUTCOME_TIME: Duration = Duration::from_secs(1);
 
 /// Pause before a request is sent again to the leader that has refused it.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+/// Time after which [`Leader::try_call`] gives up.
+const TRY_TIME: Duration = Duration::from_secs(1);
+
+/// Requests of one [`Leader::call_partitions`] that wait for their replies at the same time.
+const PARTITIONS_AT_ONCE: usize = 64;
 
 impl Leader {
     /// Passes a request to the node that answers it. Every request can fail with `Busy`, `NoLeader`, `OutcomeUnknown` or
@@ -47,6 +52,33 @@ impl Leader {
             (_, None) => Box::pin(self.answer(request)).await,
             (_, Some(partition)) => Box::pin(self.call_leader(partition, request)).await,
         }
+    }
+
+    /// Sends a request to each device partition, and returns the replies in their order. Fails if one of them fails.
+    pub(crate) async fn call_partitions<R: Request>(
+        &self,
+        request: impl Fn(PartitionId) -> R + Send + Sync,
+    ) -> Result<Vec<R::Reply>, HubError>
+    where
+        Self: Answer<R>,
+    {
+        let is_omitted = |id: &PartitionId| {
+            Defect::AbsentPartitionOmitted.is_seeded() && !self.state.partition(*id).is_complete()
+        };
+        let partitions = Vec::from_iter(self.device_partitions().filter(|id| !is_omitted(id)));
+        let calls = stream::iter(partitions).map(|partition| self.call(request(partition)));
+        calls.buffered(PARTITIONS_AT_ONCE).try_collect().await
+    }
+
+    /// Like [`Self::call`], but waits neither for an election nor for a leader that hangs. For callers that ask again later.
+    pub(crate) async fn try_call<R: Request>(&self, request: R) -> Result<R::Reply, HubError>
+    where
+        Self: Answer<R>,
+    {
+        if let Some(partition) = self.find_partition(request.place())? {
+            self.state.links.leaders.get(partition).ok_or(HubError::NoLeader { partition })?;
+        }
+        timeout(TRY_TIME, self.call(request)).await.unwrap_or(Err(HubError::Busy))
     }
 
     /// The partition whose leader answers at this place.
@@ -300,42 +332,6 @@ impl Leader {
             }
         };
         Err(if request.repeated_after.is_some() { HubError::OutcomeUnknown } else { error })
-    }
-
-    /// Waits until the replica of a partition on this node has every change that was acknowledged before this call.
-    pub(crate) async fn catch_up(&self, partition: PartitionId) -> Result<(), HubError> {
-        let index = self.call(GetAppliedIndex { partition }).await?;
-        let index = if Defect::ReplicaNotCaughtUp.is_seeded() { 0 } else { index };
-        self.wait_until_applied(partition, index, LEADER_TIME).await
-    }
-
-    /// Like [`Self::catch_up`], for all device partitions.
-    pub(crate) async fn catch_up_all(&self) -> Result<(), HubError> {
-        self.catch_up_each().await.into_iter().collect()
-    }
-
-    async fn catch_up_each(&self) -> Vec<Result<(), HubError>> {
-        join_all(self.device_partitions().map(|partition| self.catch_up(partition))).await
-    }
-
-    /// Queries that see every change that was acknowledged before this call. They fail if they need a partition for which
-    /// this is not certain.
-    pub(in crate::leader) async fn current_queries(&self) -> Queries {
-        let are_current: Vec<bool> = self.catch_up_each().await.iter().map(Result::is_ok).collect();
-        let queries = self.state.queries();
-        let is_readable = {
-            let are_current = are_current.clone();
-            move |partition: PartitionId| {
-                partition == PartitionId::System || are_current[partition.device_index()]
-            }
-        };
-        let store = GuardedStore::new(self.state.shared_store(), is_readable);
-        queries.of(queries.contexts().iter().zip(are_current).map(|(context, is_current)| {
-            if is_current && context.partition().has_lead() {
-                return context.clone();
-            }
-            context.for_query(store.clone(), self.registry().fetch_activity(context.id()))
-        }))
     }
 }
 

@@ -13,6 +13,7 @@ use ironhub_api::requests::nodes::{
     Administer, FactsVersion, HttpResponse, KeyUse, LoadFacts, RenewFacts,
 };
 use ironhub_api::wire;
+use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{NodeId, PartitionId};
@@ -28,6 +29,9 @@ use crate::partition::{SystemChanges, records};
 
 /// Interval between renewals of the lease.
 const RENEW_EVERY: Duration = Duration::from_millis(200);
+
+/// Interval in which a large hub grants the leases that nodes have asked for.
+const GRANT_EVERY: Duration = Duration::from_millis(50);
 
 /// Pause before a failed request about facts is repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
@@ -50,6 +54,9 @@ pub(crate) trait NodeServices: Send + Sync + 'static {
 
     /// Returns which clients use old and new keys.
     fn describe_key_use(&self, devices: Vec<String>) -> KeyUse;
+
+    /// Begins to close connections of devices, and returns their number.
+    fn shed_connections(&self, count: usize, per_second: u32) -> usize;
 
     /// Executes an operation of the REST API.
     fn administer(&self, request: Administer) -> BoxFuture<'_, HttpResponse>;
@@ -165,7 +172,7 @@ impl Leader {
     }
 
     /// Waits at most `patience` until the replica on this node has applied an index.
-    pub(in crate::leader) async fn wait_until_applied(
+    pub(crate) async fn wait_until_applied(
         &self,
         id: PartitionId,
         index: u64,
@@ -180,7 +187,14 @@ impl Leader {
     }
 
     /// Grants a lease. The caller confirms afterwards that this node still leads.
-    pub(in crate::leader) fn grant_lease(&self, node: NodeId) -> Result<FactsVersion, HubError> {
+    pub(in crate::leader) async fn grant_lease(
+        &self,
+        node: NodeId,
+    ) -> Result<FactsVersion, HubError> {
+        // Each confirmation sends a heartbeat to all nodes, so in a large hub the renewals share one.
+        if self.state.links.network.others().len() >= REPLICAS {
+            clock::sleep_aligned(GRANT_EVERY).await;
+        }
         // Noted first, so that a later change either is in this version or waits for this node.
         self.system()?.leases.lock().insert(node, Instant::now());
         self.current_version()

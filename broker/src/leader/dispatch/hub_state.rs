@@ -21,7 +21,7 @@ use crate::leader::context::{NodeFacts, PartitionContext};
 use crate::leader::delivery::Health;
 use crate::leader::event_source::Cursors;
 use crate::leader::provisioning::ProvisioningState;
-use crate::leader::query::Queries;
+use crate::leader::query::QueryLimits;
 use crate::leader::system::SystemScope;
 use crate::links::{Links, Network};
 use crate::partition::reader::hub_error;
@@ -42,7 +42,9 @@ pub struct HubState {
     pub(crate) links: Arc<Links>,
     /// One for each partition.
     pub(in crate::leader) orders: Vec<CallOrder>,
-    queries: Queries,
+    pub(in crate::leader) query_limits: QueryLimits,
+    /// Locked while the configurations are checked for a new term, so that a node scans one partition at a time.
+    pub(in crate::leader) twin_review: tokio::sync::Mutex<()>,
     pub(crate) health: Health,
     pub(crate) cursors: Cursors,
     pub(crate) provisioning: ProvisioningState,
@@ -77,7 +79,8 @@ impl HubState {
             links: Links::new(network, facts.partitions),
             orders: partitions.iter().map(|_| CallOrder::default()).collect(),
             system: ArcSwapOption::empty(),
-            queries: Queries::default(),
+            query_limits: QueryLimits::default(),
+            twin_review: Default::default(),
             health: Health::default(),
             cursors: Cursors::default(),
             provisioning: ProvisioningState::default(),
@@ -220,11 +223,6 @@ impl HubState {
         self.event_log_changes.subscribe()
     }
 
-    /// Queries of this node's replicas, which may lag.
-    pub(in crate::leader) fn queries(&self) -> Queries {
-        self.queries.of(self.directories().iter().map(|directory| directory.context().clone()))
-    }
-
     /// A partition, in no particular term.
     pub(crate) fn partition(&self, partition: PartitionId) -> &Partition {
         &self.partitions[partition.index()]
@@ -242,6 +240,13 @@ impl HubState {
     pub(crate) fn directory_at(&self, partition: PartitionId) -> Result<Arc<Directory>, HubError> {
         let directory = self.directories.get(partition.device_index()).map(ArcSwap::load_full);
         directory.ok_or_else(|| HubError::InvalidArgument(format!("no partition {partition}")))
+    }
+
+    pub(crate) fn context_at(
+        &self,
+        partition: PartitionId,
+    ) -> Result<Arc<PartitionContext>, HubError> {
+        Ok(self.directory_at(partition)?.context().clone())
     }
 
     pub(crate) fn partition_of(&self, device: &DeviceId) -> PartitionId {

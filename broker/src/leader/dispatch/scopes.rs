@@ -60,6 +60,7 @@ impl Leader {
             passivate(&directory, idle),
             trim(&self.state, context.partition()),
             follow_tags(context),
+            self.configurator().review_partition(partition),
         );
     }
 }

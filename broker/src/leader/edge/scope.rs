@@ -1,5 +1,6 @@
 //! The scope of an edge device, which its gateway reads: all identities with their keys.
 
+use ironhub_api::requests::reads::{Children, ReadChildren};
 use ironhub_api::requests::registry::ListModules;
 use ironhub_api::views::ScopeIdentities;
 use ironhub_domain::HubError;
@@ -12,14 +13,6 @@ use serde_json::Value;
 use super::{Gateways, not_below};
 use crate::partition::reader::hub_error;
 use crate::partition::{index, records};
-
-/// Some children of an edge device, with their modules.
-#[derive(Default)]
-pub(super) struct Children {
-    pub(super) devices: Vec<(DeviceIdentity, Vec<ModuleIdentity>)>,
-    /// The last child, or `None` if there are no more.
-    pub(super) last: Option<DeviceId>,
-}
 
 impl Gateways<'_> {
     /// Returns a page of the scope of `edge`: the device itself, its children, and their modules. The page has at most
@@ -95,10 +88,12 @@ impl Gateways<'_> {
         partition: PartitionId,
     ) -> Result<(), HubError> {
         let Some(scope) = page.edge().own_scope().cloned() else { return Ok(()) };
-        self.leader.catch_up(partition).await?;
         let mut after = page.position().after.as_ref().map(|after| after.device.clone());
         while page.room() > 0 {
-            let found = self.children(partition, &scope, after, page.room(), true).await?;
+            let found = self
+                .leader
+                .call(ReadChildren { partition, scope: scope.clone(), after, max: page.room() })
+                .await?;
             for (device, modules) in found.devices {
                 page.take(device, modules);
             }
@@ -113,7 +108,7 @@ impl Gateways<'_> {
     /// Returns up to `max` devices of a partition whose parent has this scope, in the order of their ids, starting
     /// after `after`. `with_modules` adds their modules, and also those of `after`, because one device can have more
     /// modules than fit into a page.
-    pub(super) async fn children(
+    pub(in crate::leader) async fn children(
         self,
         partition: PartitionId,
         scope: &str,

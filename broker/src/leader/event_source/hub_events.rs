@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use ironhub_api::Request;
+use ironhub_api::requests::reads::GetBacklog;
 use ironhub_api::requests::receivers::{FindPosition, GetEventLog, ReadEvents};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{Event, StartPosition};
@@ -16,7 +17,7 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{EventLogs, EventSource};
+use super::{EventLogs, EventSource, LeaderRead};
 use crate::leader::{Answer, Leader, run_blocking};
 use crate::partition::{EventReader, records};
 
@@ -83,14 +84,49 @@ impl EventLogs<'_> {
         stream: Stream,
         sequence: u64,
         bytes_max: usize,
-    ) -> Result<Vec<Event>, HubError> {
+    ) -> Result<(Vec<Event>, EventLog), HubError> {
         let reader = self.leader.state.open_reader(partition, stream)?;
         let mut log = reader.watermark();
         let has_more = log.wait_for(|log| log.next_sequence > sequence.max(log.first_sequence));
         if timeout(WAIT_MAX, has_more).await.is_err() {
-            return Ok(Vec::new());
+            return Ok((Vec::new(), reader.bounds()));
         }
-        run_blocking(move || reader.read(sequence, bytes_max, READ_EVENTS_MAX)).await?
+        run_blocking(move || {
+            Ok((reader.read(sequence, bytes_max, READ_EVENTS_MAX)?, reader.bounds()))
+        })
+        .await?
+    }
+
+    /// The counters of an event log in the replica on this node, and the time of its first event from `from` on.
+    pub(in crate::leader) async fn read_backlog(
+        self,
+        partition: PartitionId,
+        stream: Stream,
+        from: u64,
+    ) -> Result<(EventLog, Option<UnixMs>), HubError> {
+        let reader = self.leader.state.open_reader(partition, stream)?;
+        let log = reader.bounds();
+        if from >= log.next_sequence {
+            return Ok((log, None));
+        }
+        // Not limited like the searches: the status must not wait for them.
+        run_blocking(move || {
+            Ok((log, reader.read(from, 1, 1)?.first().map(|event| event.enqueued)))
+        })
+        .await?
+    }
+
+    /// Like [`Self::read_backlog`], but asks the leader if this node has no replica.
+    pub(in crate::leader) async fn find_backlog(
+        self,
+        partition: PartitionId,
+        stream: Stream,
+        from: u64,
+    ) -> Result<(EventLog, Option<UnixMs>), HubError> {
+        if self.leader.state.partition(partition).is_complete() {
+            return self.read_backlog(partition, stream, from).await;
+        }
+        self.leader.try_call(GetBacklog { partition, stream, from }).await
     }
 }
 
@@ -160,12 +196,16 @@ impl EventSource for HubEvents {
         self.call(FindPosition { partition, stream: self.stream, position })
     }
 
+    fn has_replica(&self, partition: PartitionId) -> bool {
+        self.leader.state.partition(partition).is_complete()
+    }
+
     fn read_from_leader(
         &self,
         partition: PartitionId,
         sequence: u64,
         bytes_max: usize,
-    ) -> Option<BoxFuture<'static, Result<Vec<Event>, HubError>>> {
+    ) -> Option<LeaderRead> {
         let request = ReadEvents { partition, stream: self.stream, sequence, bytes_max };
         self.leader.state.links.has_others().then(|| self.call(request))
     }

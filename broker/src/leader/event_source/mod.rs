@@ -2,7 +2,7 @@
 //! partition at the same time. Both are independent of the consumer protocol.
 //!
 //! Events are read from the replica on this node, because applied events never change. The leader finds start positions, and
-//! has the events if this replica lags.
+//! has the events if this replica lags or the node has none.
 
 mod cursors;
 mod hub_events;
@@ -24,6 +24,9 @@ use super::Leader;
 pub(crate) use cursors::{Cursor, Cursors};
 pub(crate) use hub_events::HubEvents;
 pub(crate) use receivers::Receivers;
+
+/// Resolves to events from the leader, with the counters of its log.
+pub type LeaderRead = BoxFuture<'static, Result<(Vec<Event>, EventLog), HubError>>;
 
 /// An event log, as consumers see it: the built-in one, or the log of an endpoint. Partitions are numbered from 0.
 pub trait EventSource: Send + Sync + 'static {
@@ -79,6 +82,11 @@ pub trait EventSource: Send + Sync + 'static {
         position: StartPosition,
     ) -> BoxFuture<'static, Result<u64, HubError>>;
 
+    /// Whether [`EventSource::watch`] and [`EventSource::read`] work for a partition at the moment.
+    fn has_replica(&self, _partition: PartitionId) -> bool {
+        true
+    }
+
     /// Like [`EventSource::read`], from the leader, which waits a moment if it has no such events. `None` if no other node can
     /// have more events than this one.
     fn read_from_leader(
@@ -86,7 +94,7 @@ pub trait EventSource: Send + Sync + 'static {
         _partition: PartitionId,
         _sequence: u64,
         _bytes_max: usize,
-    ) -> Option<BoxFuture<'static, Result<Vec<Event>, HubError>>> {
+    ) -> Option<LeaderRead> {
         None
     }
 

@@ -12,6 +12,9 @@ mod search;
 mod trace;
 mod watch;
 
+use std::future::ready;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
 use ironhub_api::replies::inspection::{C2dQueue, QueuedMessage};
 use ironhub_api::requests::inspection::Position;
 use ironhub_domain::HubError;
@@ -22,6 +25,9 @@ use tokio::sync::Semaphore;
 
 use super::{Leader, run_blocking};
 use crate::clock;
+
+/// Event logs that one request measures at the same time.
+const BACKLOGS_AT_ONCE: usize = 16;
 
 /// Limits the threads that read the disk for people, so that devices do not notice them.
 static READS: Semaphore = Semaphore::const_new(2);
@@ -90,18 +96,13 @@ impl Inspector<'_> {
                 && streams.contains(&position.stream)
                 && partition.is_none_or(|p| p == position.partition)
         });
-        let leader = self.leader.clone();
-        // Not limited like the searches: the status must not wait for them.
-        run_blocking(move || {
-            for position in &mut positions {
-                let reader = leader.state.open_reader(position.partition, position.stream)?;
-                let next = position.next;
-                position.waiting = reader.bounds().count_from(next);
-                position.oldest = reader.read(next, 1, 1)?.first().map(|event| event.enqueued);
-            }
-            Ok(positions)
-        })
-        .await?
+        let measured = stream::iter(positions).map(|position| async move {
+            let Position { partition, stream, next, .. } = position;
+            let (log, oldest) =
+                self.leader.event_logs().find_backlog(partition, stream, next).await?;
+            Ok(Position { waiting: log.count_from(next), oldest, ..position })
+        });
+        measured.buffered(BACKLOGS_AT_ONCE).try_collect().await
     }
 
     /// The name, the event log and the kind of each endpoint. The built-in one comes first.
@@ -114,13 +115,16 @@ impl Inspector<'_> {
         [(built_in, Stream::BUILT_IN, EndpointKind::EventLog)].into_iter().chain(others).collect()
     }
 
-    /// Whether the hub has ever stored a message, as far as this node has applied it.
-    pub(crate) fn has_messages(self) -> bool {
+    /// Whether any of the partitions that answer has ever stored a message.
+    pub(crate) async fn has_messages(self) -> bool {
         let streams = self.leader.facts().routes.load().all_streams();
-        self.leader.device_partitions().any(|partition| {
-            let mut readers =
-                streams.iter().flat_map(|stream| self.leader.state.open_reader(partition, *stream));
-            readers.any(|reader| reader.bounds().next_sequence > 0)
-        })
+        let logs = streams
+            .into_iter()
+            .flat_map(|stream| self.leader.device_partitions().map(move |id| (id, stream)));
+        let logs = stream::iter(Vec::from_iter(logs))
+            .map(|(id, stream)| self.leader.event_logs().find_backlog(id, stream, u64::MAX));
+        logs.buffer_unordered(BACKLOGS_AT_ONCE)
+            .any(|log| ready(log.is_ok_and(|(log, _)| log.next_sequence > 0)))
+            .await
     }
 }

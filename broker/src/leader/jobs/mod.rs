@@ -5,6 +5,7 @@ pub(super) mod transfers;
 
 use std::collections::BTreeMap;
 
+use ironhub_api::requests::reads::CountJobRows;
 use ironhub_api::requests::steps::{ChangeJobRows, StoreJobEvent};
 use ironhub_api::requests::tasks::ReleaseDevice;
 use ironhub_domain::document::DocumentKind;
@@ -23,13 +24,14 @@ use super::system::documents::read;
 use super::{Leader, run_blocking};
 use crate::clock;
 use crate::leader::context::unexpected_outcome;
-use crate::leader::query::Queries;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
 /// Maximum attempts to change the document of a job if it is changed concurrently. Only the job runner and
 /// cancellations change it.
 const CHANGES_MAX: usize = 8;
+/// Jobs whose results one request counts.
+const COUNTS_AT_ONCE: usize = 256;
 
 /// Keeps the records of jobs, imports and exports. `tasks/` runs them.
 #[derive(Clone, Copy)]
@@ -65,21 +67,33 @@ impl Jobs<'_> {
 
     /// Returns a job with its current progress, or `JobNotFound`.
     pub(crate) async fn job(self, id: &JobId) -> Result<Job, HubError> {
-        with_progress(self.stored_job(id)?, &self.leader.current_queries().await)
+        self.add_progress(self.stored_job(id)?).await
     }
 
     /// All jobs for which `wanted` returns `true`, in the order of their ids and with their progress. Includes
     /// completed jobs.
     pub(crate) async fn jobs(self, wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>, HubError> {
-        let jobs = self.stored_jobs()?;
-        let queries = self.leader.current_queries().await;
-        jobs.into_iter().filter(wanted).map(|job| with_progress(job, &queries)).collect()
+        let mut jobs = self.stored_jobs()?;
+        jobs.retain(wanted);
+        let counted = Vec::from_iter(jobs.iter_mut().filter(|job| job.counted));
+        let ids = Vec::from_iter(counted.iter().map(|job| job.id.clone()));
+        let sums = self.sum_rows(&ids).await?;
+        counted.into_iter().zip(sums).for_each(|(job, counts)| set_progress(job, counts));
+        Ok(jobs)
     }
 
     /// Cancels a job. It will not process any further targets. Errors: `JobNotFound`, `JobFinished`.
     pub(crate) async fn cancel_job(self, id: &JobId) -> Result<Job, HubError> {
         let job = self.change_job(id, JobEvent::Cancel).await?;
-        with_progress(job, &self.leader.current_queries().await)
+        self.add_progress(job).await
+    }
+
+    async fn add_progress(self, mut job: Job) -> Result<Job, HubError> {
+        if job.counted {
+            let counts = self.job_statistics(&job.id).await?;
+            set_progress(&mut job, counts);
+        }
+        Ok(job)
     }
 
     /// Returns a job without its progress, or `JobNotFound`.
@@ -139,7 +153,29 @@ impl Jobs<'_> {
 
     /// The sum of the results of a job in all partitions.
     pub(crate) async fn job_statistics(self, id: &JobId) -> Result<JobStatistics, HubError> {
-        count(id, &self.leader.current_queries().await)
+        Ok(self.sum_rows(std::slice::from_ref(id)).await?.pop().unwrap_or_default())
+    }
+
+    async fn sum_rows(self, jobs: &[JobId]) -> Result<Vec<JobStatistics>, HubError> {
+        let mut sums = vec![JobStatistics::default(); jobs.len()];
+        for (jobs, sums) in jobs.chunks(COUNTS_AT_ONCE).zip(sums.chunks_mut(COUNTS_AT_ONCE)) {
+            let count = |partition| CountJobRows { partition, jobs: jobs.to_vec() };
+            for counts in self.leader.call_partitions(count).await? {
+                sums.iter_mut().zip(counts).for_each(|(sum, counts)| *sum = sum.plus(counts));
+            }
+        }
+        Ok(sums)
+    }
+
+    /// Counts the results of each job in a partition that this node leads.
+    pub(super) async fn count_rows(
+        self,
+        partition: PartitionId,
+        jobs: Vec<JobId>,
+    ) -> Result<Vec<JobStatistics>, HubError> {
+        let context = self.leader.state.context_at(partition)?;
+        let count = move |job| context.read(|store, id| records::job_counts(store, id, &job));
+        self.leader.queries().read(move || jobs.into_iter().map(count).collect()).await?
     }
 
     /// Adds targets to a job, at most [`JOB_ROWS_AT_ONCE`](ironhub_domain::limits::JOB_ROWS_AT_ONCE) at a time.
@@ -285,11 +321,7 @@ impl Jobs<'_> {
 
 /// Adds the progress from the records of the targets, because the document is written only when the status of the
 /// job changes.
-fn with_progress(mut job: Job, queries: &Queries) -> Result<Job, HubError> {
-    if !job.counted {
-        return Ok(job);
-    }
-    let mut counts = count(&job.id, queries)?;
+fn set_progress(job: &mut Job, mut counts: JobStatistics) {
     match job.status {
         // The remaining targets are about to get the final status of the job.
         JobStatus::Cancelled => counts.pending = 0,
@@ -300,13 +332,6 @@ fn with_progress(mut job: Job, queries: &Queries) -> Result<Job, HubError> {
         JobStatus::Enqueued | JobStatus::Scheduled | JobStatus::Queued | JobStatus::Running => {}
     }
     job.statistics = counts;
-    Ok(job)
-}
-
-fn count(id: &JobId, queries: &Queries) -> Result<JobStatistics, HubError> {
-    queries.contexts().iter().try_fold(JobStatistics::default(), |sum, context| {
-        Ok(sum.plus(context.read(|store, partition| records::job_counts(store, partition, id))?))
-    })
 }
 
 /// Lifecycle events of jobs.

@@ -1,38 +1,39 @@
 //! Opens and resumes the sessions of identities whose partition this node leads.
 
 pub(super) mod refusal;
+mod similar_ids;
 
 use std::sync::Arc;
 
+use ironhub_api::requests::steps::CheckCredential;
 use ironhub_api::session::{
     CloseReason, Control, OpenSession, ResumeSession, SessionReply, SessionRequest,
 };
 use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{
-    CredentialMark, IdSpace, RegisteredIds, Resource, SasToken, authenticate_policy,
-};
+use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
 use tokio::time::Instant;
 
-use super::Leader;
 use super::actor::{GatewayKey, GatewayLogin, OpenedSession, SessionHandle};
-use super::dispatch::calls::confirm_lead;
+use super::dispatch::calls::{LEADER_TIME, RETRY_PAUSE, confirm_lead};
+use super::{HubState, Leader};
+use crate::defects::Defect;
 use crate::leader::actor::is_valid;
 use crate::links::{Attach, SessionPort, Terms};
-use crate::partition::records;
 
 /// The end of a session on the leader of its device. Dropping it ends the session, unless it was resumed since.
 pub struct LocalSession {
     handle: SessionHandle,
-    /// Set if a gateway opened the session. Needed to verify the gateway's credentials when they are renewed.
-    gateway: Option<Box<(Leader, IdentityId)>>,
+    state: Arc<HubState>,
+    /// A gateway opened the session.
+    is_gateway: bool,
 }
 
 impl LocalSession {
     /// See [`SessionHandle::try_send`].
     pub(crate) fn try_send(&self, number: u64, request: &SessionRequest) -> Result<(), HubError> {
-        if self.renew_through_gateway(number, request) {
+        if self.renew_later(number, request) {
             return Ok(());
         }
         self.handle.try_send(number, request)
@@ -40,7 +41,7 @@ impl LocalSession {
 
     /// See [`SessionHandle::send`].
     pub(crate) fn send(&mut self, number: u64, request: SessionRequest) {
-        if !self.renew_through_gateway(number, &request) {
+        if !self.renew_later(number, &request) {
             self.handle.send(number, request);
         }
     }
@@ -49,18 +50,25 @@ impl LocalSession {
         self.handle.control(control);
     }
 
-    /// Returns whether the request is a renewal of a gateway's credentials.
-    fn renew_through_gateway(&self, number: u64, request: &SessionRequest) -> bool {
-        let (SessionRequest::Renew(credentials), Some(gateway)) = (request, &self.gateway) else {
+    /// Takes over a renewal whose check may need other partitions, and returns whether the request is one.
+    fn renew_later(&self, number: u64, request: &SessionRequest) -> bool {
+        let SessionRequest::Renew(credentials) = request else { return false };
+        let is_gateway = self.is_gateway;
+        if !is_gateway && similar_ids::parse_policy_token(credentials).is_none() {
             return false;
-        };
-        let (leader, identity) = (**gateway).clone();
-        let shown = credentials.clone();
-        let login = async move {
-            let access = leader.gateways().gateway_access(&identity, &shown).await?;
-            Ok(access.map(|access| access.login))
-        };
-        self.handle.renew_through_gateway(number, (**credentials).clone(), login);
+        }
+        let leader = Leader::new(self.state.clone());
+        let mut credentials = (**credentials).clone();
+        self.handle.renew_after(number, move |identity| async move {
+            credentials.similar_ids =
+                leader.logins().find_similar_ids(&identity, &credentials).await?;
+            let access = if is_gateway {
+                leader.gateways().gateway_access(&identity, &credentials).await?
+            } else {
+                None
+            };
+            Ok((credentials, access.map(|access| access.login)))
+        });
         true
     }
 }
@@ -124,7 +132,7 @@ impl Logins<'_> {
     /// Authenticates a session and makes it the live session of its identity. An older session is closed and fenced.
     async fn open_session(
         self,
-        request: Box<OpenSession>,
+        mut request: Box<OpenSession>,
         port: Arc<dyn SessionPort>,
     ) -> Result<Attached, HubError> {
         let since = Instant::now();
@@ -140,7 +148,8 @@ impl Logins<'_> {
             });
         }
         let opened = async {
-            self.catch_up_ids(&identity, &credentials).await?;
+            request.credentials.similar_ids =
+                self.find_similar_ids(&identity, &credentials).await?;
             let login = self
                 .leader
                 .gateways()
@@ -182,11 +191,11 @@ impl Logins<'_> {
             let why = format!("the gateway may no longer connect {identity}");
             return Err(HubError::Unauthorized(why));
         }
-        let gateway = is_gateway.then(|| Box::new((self.leader.clone(), identity)));
+        let state = self.leader.state.clone();
         let connected = Box::new(admitted.connected);
         let reply =
             SessionReply::Opened { connected, epoch: admitted.epoch, absence: admitted.absence };
-        Ok((Some(LocalSession { handle: session, gateway }), reply))
+        Ok((Some(LocalSession { handle: session, state, is_gateway }), reply))
     }
 
     async fn resume_session(
@@ -196,13 +205,13 @@ impl Logins<'_> {
     ) -> Result<Attached, HubError> {
         let is_gateway =
             request.adapter.is_none() && GatewayKey::of_session(request.credential, None).is_some();
-        let gateway = is_gateway.then(|| Box::new((self.leader.clone(), request.identity.clone())));
+        let state = self.leader.state.clone();
         let resumed = match self.leader.existing_actor(&request.identity.device) {
             Err(HubError::DeviceNotFound(_)) => Err(CloseReason::Deleted),
             device => device?.resume(request, port).await?,
         };
         Ok(match resumed {
-            Ok(handle) => (Some(LocalSession { handle, gateway }), SessionReply::Done),
+            Ok(handle) => (Some(LocalSession { handle, state, is_gateway }), SessionReply::Done),
             Err(reason) => (None, SessionReply::Closed(reason)),
         })
     }
@@ -226,79 +235,45 @@ impl Logins<'_> {
         identity: &IdentityId,
         credentials: &Credentials,
     ) -> Result<Connected, HubError> {
-        self.catch_up_ids(identity, credentials).await?;
+        let similar_ids = self.find_similar_ids(identity, credentials).await?;
         let device = self.leader.existing_actor(&identity.device)?;
-        device.authenticate(identity.module.clone(), credentials.clone()).await
+        device
+            .authenticate(
+                identity.module.clone(),
+                Credentials { similar_ids, ..credentials.clone() },
+            )
+            .await
     }
 
-    /// Lets the replicas of this node catch up if the check of a token must look for similar ids. They are in all partitions.
-    pub(super) async fn catch_up_ids(
+    /// Asks the leader of `identity` whether a verified credential is still valid. Fails if it does not answer for longer than a move
+    /// of a leader takes.
+    pub(crate) async fn check_credential(
         self,
         identity: &IdentityId,
-        credentials: &Credentials,
-    ) -> Result<(), HubError> {
-        let token = credentials.token.as_deref().filter(|_| self.leader.state.links.has_others());
-        let token = token.and_then(|token| SasToken::parse(token).ok());
-        let Some(token) =
-            token.filter(|token| token.key_name().is_some_and(|name| !name.is_empty()))
-        else {
-            return Ok(());
-        };
-        let mut path = vec!["devices", identity.device.as_str()];
-        path.extend(identity.module.iter().flat_map(|module| ["modules", module.as_str()]));
-        // Only after the signature, because catching up asks a quorum of every partition.
-        if Resource::parse(token.resource_raw()).covers(&path, &UnknownIds).is_err()
-            && authenticate_policy(
-                &token,
-                self.leader.hub_host(),
-                &self.leader.policies(),
-                crate::clock::now(),
-            )
-            .is_ok()
-        {
-            self.leader.catch_up_all().await?;
+        credential: CredentialMark,
+    ) -> Result<bool, HubError> {
+        if Defect::CredentialCheckedLocally.is_seeded() {
+            return Ok(self.is_valid(identity, credential).unwrap_or(true));
         }
-        Ok(())
-    }
-
-    /// Runs the check of a token's scope. If it must look for similar ids, the replicas of this node catch up first.
-    pub(crate) async fn check_with_ids(
-        self,
-        check: impl Fn(&dyn RegisteredIds) -> Result<(), HubError>,
-    ) -> Result<(), HubError> {
-        if self.leader.state.links.has_others() {
-            match check(&UnknownIds) {
-                Err(HubError::Busy) => self.leader.catch_up_all().await?,
-                decided => return decided,
+        let began = Instant::now();
+        loop {
+            match self.leader.call(CheckCredential { identity: identity.clone(), credential }).await
+            {
+                Err(_) if began.elapsed() < 2 * LEADER_TIME => {
+                    tokio::time::sleep(5 * RETRY_PAUSE).await
+                }
+                outcome => return outcome,
             }
         }
-        check(self.leader)
     }
 
-    /// Whether a verified credential is still valid for `identity`, according to the replica on this node: it is registered,
+    /// Whether a verified credential is still valid for `identity`, whose partition this node leads: it is registered,
     /// and the device is enabled.
-    pub(crate) fn is_valid(
+    pub(super) fn is_valid(
         self,
         identity: &IdentityId,
         credential: CredentialMark,
     ) -> Result<bool, HubError> {
         is_valid(&self.leader.state.context(&identity.device), identity, credential)
-    }
-}
-
-/// Fails if a check depends on the registered ids.
-struct UnknownIds;
-
-impl RegisteredIds for UnknownIds {
-    fn has_other(&self, _: IdSpace<'_>, _: &str, _: &str) -> Result<bool, HubError> {
-        Err(HubError::Busy)
-    }
-}
-
-impl RegisteredIds for Leader {
-    fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
-        let store = self.state.store();
-        let partitions = self.facts().partitions;
-        records::AppliedIds { store, partitions }.has_other(space, text, except)
     }
 }

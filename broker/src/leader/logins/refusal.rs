@@ -97,11 +97,12 @@ impl Logins<'_> {
         Ok(record.ok_or_else(|| HubError::ModuleNotFound(identity.to_string()))?.authentication)
     }
 
-    pub(crate) fn is_registered(self, device: &DeviceId) -> bool {
+    fn is_registered(self, device: &DeviceId) -> bool {
         matches!(self.leader.state.context(device).load_identity(device), Ok(Some(_)))
     }
 
-    pub(crate) fn record_claim(self, report: Report) {
+    /// Writes a report about a device whose partition this node leads.
+    pub(in crate::leader) fn record_claim(self, report: Report) {
         let identity = report.identity.as_ref();
         let is_registered = identity.is_some_and(|identity| self.is_registered(&identity.device));
         device_log::add(report, if is_registered { Standing::Claimed } else { Standing::Unknown });

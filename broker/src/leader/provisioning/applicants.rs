@@ -22,8 +22,11 @@ use crate::net::certificates::devices::DeviceIssuer;
 
 impl Provisioner<'_> {
     /// The individual enrollment in the replica on this node, which may lag or be missing.
-    pub(crate) fn guess_enrollment(self, id: &RegistrationId) -> Option<Enrollment> {
-        self.load(DocumentKind::Enrollment, id).ok().flatten()
+    pub(crate) fn guess_enrollment(
+        self,
+        id: &RegistrationId,
+    ) -> Result<Option<Enrollment>, HubError> {
+        self.load(DocumentKind::Enrollment, id)
     }
 
     pub(in crate::leader) fn compare_enrollment(

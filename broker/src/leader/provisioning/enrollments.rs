@@ -156,11 +156,13 @@ impl Provisioner<'_> {
         Ok((found.into_iter().collect::<Result<_, _>>()?, last))
     }
 
-    pub(in crate::leader) fn count_provisioning(self) -> Result<ProvisioningCounts, HubError> {
+    pub(in crate::leader) async fn count_provisioning(
+        self,
+    ) -> Result<ProvisioningCounts, HubError> {
         Ok(ProvisioningCounts {
-            enrollments: self.count_documents(DocumentKind::Enrollment, "")?,
+            enrollments: self.count_documents(DocumentKind::Enrollment).await?,
             groups: self.leader.facts().provisioning.groups.load().len() as u64,
-            registrations: self.count_documents(DocumentKind::Registration, "")?,
+            registrations: self.count_documents(DocumentKind::Registration).await?,
         })
     }
 

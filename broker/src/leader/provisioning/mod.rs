@@ -14,6 +14,7 @@ mod records;
 mod register;
 mod registry;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -41,6 +42,8 @@ use crate::partition::records as stored;
 pub(crate) struct ProvisioningState {
     started: Instant,
     throttle: Mutex<Throttle>,
+    /// By label.
+    counts: Mutex<HashMap<String, records::RegistrationCount>>,
     locks: RegistrationLocks,
     attempts: AttemptLog,
     http: ArcSwap<FairClient>,
@@ -51,6 +54,7 @@ impl Default for ProvisioningState {
         Self {
             started: Instant::now(),
             throttle: Mutex::default(),
+            counts: Mutex::default(),
             locks: RegistrationLocks::default(),
             attempts: AttemptLog::default(),
             http: ArcSwap::from_pointee(FairClient::new(Outbound::default())),

@@ -1,7 +1,10 @@
 //! Reads and writes the documents of provisioning. Their bodies use the codec of [`ironhub_api`].
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
+use ironhub_api::requests::reads::CountDocuments;
 use ironhub_api::wire::{self, Value};
 use ironhub_domain::HubError;
 use ironhub_domain::document::{Document, DocumentKind};
@@ -15,6 +18,26 @@ use crate::clock;
 use crate::leader::random_values;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
+
+/// Time for which a count of registrations is used again.
+const COUNT_REUSE_TIME: Duration = Duration::from_secs(1);
+/// Time after which the count of a group is forgotten.
+const COUNT_KEPT_TIME: Duration = Duration::from_secs(3600);
+/// The registrations of this many seconds may have been stored since a count: those that were running, and those that began later.
+const COUNT_MARGIN_SECONDS: u64 = 4;
+
+/// The last count of the registrations with one label.
+pub(super) struct RegistrationCount {
+    time: Instant,
+    partitions: Vec<u64>,
+}
+
+impl RegistrationCount {
+    fn is_far_below(&self, max: u64, per_second: u64) -> bool {
+        let margin = COUNT_MARGIN_SECONDS * per_second;
+        self.time.elapsed() < COUNT_REUSE_TIME && self.partitions.iter().sum::<u64>() + margin < max
+    }
+}
 
 pub(super) fn decode<T: Value>(document: &Document) -> Result<T, HubError> {
     Ok(wire::decode(document.body.clone())?)
@@ -94,12 +117,41 @@ impl Provisioner<'_> {
             .await
     }
 
-    /// The number of documents in all device partitions: those with a label, or all if it is empty. The replicas on this node may lag.
-    pub(super) fn count_documents(self, kind: DocumentKind, label: &str) -> Result<u64, HubError> {
-        let counts = self.leader.device_partitions().map(|partition| {
-            records::count_documents(self.leader.state.store(), partition, kind, label)
+    /// The number of documents in all device partitions.
+    pub(super) async fn count_documents(self, kind: DocumentKind) -> Result<u64, HubError> {
+        let count = |partition| CountDocuments { partition, kind, label: String::new() };
+        Ok(self.leader.call_partitions(count).await?.into_iter().sum())
+    }
+
+    /// Whether the hub has `max` registrations: with this label, or with any if it is empty.
+    ///
+    /// Asks all partitions, unless the last count was too far below `max` for the rate limit to let the hub reach it. A partition
+    /// without a leader counts as it did the last time, so that the devices of the others can still register.
+    pub(super) async fn has_registrations(self, label: &str, max: u64) -> bool {
+        let rate = self.leader.facts().settings.load().provisioning.registrations_per_second;
+        let rate = u64::from(rate) * self.leader.state.links.nodes().len() as u64;
+        let known = &self.leader.state.provisioning.counts;
+        let mut counts = match known.lock().get(label) {
+            Some(last) if last.is_far_below(max, rate) => return false,
+            Some(last) => last.partitions.clone(),
+            None => vec![0; self.leader.partition_count() as usize],
+        };
+        let time = Instant::now();
+        let calls = self.leader.device_partitions().map(|partition| {
+            self.leader.try_call(CountDocuments {
+                partition,
+                kind: DocumentKind::Registration,
+                label: label.to_owned(),
+            })
         });
-        counts.sum::<Result<u64, _>>().map_err(hub_error)
+        for (count, reply) in counts.iter_mut().zip(join_all(calls).await) {
+            *count = reply.unwrap_or(*count);
+        }
+        let sum: u64 = counts.iter().sum();
+        let mut known = known.lock();
+        known.retain(|_, last| last.time.elapsed() < COUNT_KEPT_TIME);
+        known.insert(label.to_owned(), RegistrationCount { time, partitions: counts });
+        sum >= max
     }
 
     async fn change_document(

@@ -50,7 +50,7 @@ impl Provisioner<'_> {
         lock.lock_records().await;
         self.check_unchanged(attested.enrollment)?;
         let stored: Option<Registration> = self.load(DocumentKind::Registration, id)?;
-        self.check_room(attested.enrollment, stored.as_ref())?;
+        self.check_room(attested.enrollment, stored.as_ref()).await?;
         let linked = self.linked_hubs();
         let registration = stored
             .clone()
@@ -89,20 +89,19 @@ impl Provisioner<'_> {
 
     /// Checks that the hub and the group have room for a device. Registrations that run at the same time can exceed the limits
     /// by their number.
-    fn check_room(
+    async fn check_room(
         self,
         enrollment: &Enrollment,
         stored: Option<&Registration>,
     ) -> Result<(), Refusal> {
-        let count = |label: &str| self.count_documents(DocumentKind::Registration, label);
         let hub_max = self.leader.facts().settings.load().provisioning.registrations_max;
         let group_max = enrollment.registrations_max(hub_max);
         let id = &enrollment.id;
         let joins_group = id.group().is_some()
             && stored.is_none_or(|registration| registration.enrollment != *id);
-        let why = if stored.is_none() && count("")? >= hub_max {
+        let why = if stored.is_none() && self.has_registrations("", hub_max).await {
             format!("the hub has reached its limit of registrations, {hub_max}")
-        } else if joins_group && count(id.share())? >= group_max {
+        } else if joins_group && self.has_registrations(id.share(), group_max).await {
             format!("{id} has reached its limit of registrations, {group_max}")
         } else {
             return Ok(());

@@ -6,6 +6,7 @@
 
 use std::ops::ControlFlow;
 
+use ironhub_api::requests::reads::ScanOutput;
 use ironhub_cluster::storage::StorageError;
 use ironhub_domain::query::{
     Aggregate, ColumnValue, Datum, IndexKey, Plan, Query, Row, Select, Source, Step, Target,
@@ -35,6 +36,15 @@ pub(super) struct CountPlan {
 }
 
 impl CountPlan {
+    /// The plan for a scan with this output, if there is one.
+    pub(super) fn of(selection: &Selection, output: &ScanOutput) -> Option<Self> {
+        match (output, selection) {
+            (ScanOutput::Count, _) => Self::new(selection, Vec::new()),
+            (ScanOutput::Groups, Selection::Query(query)) => Self::of_counts(query),
+            _ => None,
+        }
+    }
+
     /// The plan for a query with groups or counts.
     pub(super) fn of_counts(query: &Query) -> Option<Self> {
         let Select::Columns(columns) = &query.select else { return None };
@@ -50,11 +60,6 @@ impl CountPlan {
         Self::new(&Selection::Query(query.clone()), paths)
     }
 
-    /// The plan for a selection whose rows are counted.
-    pub(super) fn of_rows(selection: &Selection) -> Option<Self> {
-        Self::new(selection, Vec::new())
-    }
-
     fn new(selection: &Selection, paths: Vec<&[Step]>) -> Option<Self> {
         if selection.source() != Source::Devices
             || matches!(selection, Selection::Target(Target::Nothing))
@@ -67,6 +72,12 @@ impl CountPlan {
         }
         let path = all.first().cloned().unwrap_or_default();
         all.iter().all(|other| *other == path).then_some(Self { path })
+    }
+
+    /// Whether the counters of a partition are sufficient.
+    pub(super) fn reads_counters(&self) -> bool {
+        !self.reads_index()
+            && self.path.iter().all(|step| matches!(name(step), Some("status" | "connectionState")))
     }
 
     /// Whether the plan reads an index, which takes longer than reading a counter.

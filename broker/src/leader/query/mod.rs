@@ -1,12 +1,13 @@
-//! Executes queries over the replicas of this node (service-protocols.md 2.7). `domain::query` defines the
+//! Executes queries (service-protocols.md 2.7). `domain::query` defines the
 //! language.
 //!
 //! A scan reads one partition after the other, each in the order of its keys. Its position is therefore a single key,
 //! and the next page continues after this key, regardless of changes in between. Records are read a few hundred at a
 //! time on the blocking pool, and only those parts that the query needs. At most one page is in memory.
 //!
-//! [`access_path`] determines how the rows of a partition are found, [`device_row`] reads the parts of a row, [`scan`]
-//! iterates over partitions and rows, and [`continuation`] encodes the position between two pages.
+//! The node that runs a query asks the leaders of the partitions for its parts: [`pager`] collects pages, and [`continuation`] encodes
+//! the position between two of them. On a leader, [`scan`] iterates over the rows, [`access_path`] determines how they are found, and
+//! [`device_row`] reads their parts.
 //!
 //! Jobs and configurations also find their targets here ([`Queries::targets`]).
 
@@ -17,6 +18,7 @@ mod device_row;
 mod filter;
 mod job_rows;
 mod page;
+mod pager;
 mod policy_limits;
 mod scan;
 mod selection;
@@ -26,201 +28,214 @@ pub(crate) mod tests;
 
 use std::sync::Arc;
 
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ironhub_api::requests::reads::{
+    CountDevices, ScanOutput, ScanPartition, ScanReply, SelectionText,
+};
 use ironhub_domain::HubError;
-use ironhub_domain::ids::IdentityId;
-use ironhub_domain::query::{Aggregator, Query, Target};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::query::{Aggregator, Plan, Query};
+use ironhub_domain::twin::Object;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::leader::context::PartitionContext;
-use crate::partition::reader::hub_error;
-use crate::partition::records;
+use super::Leader;
 pub(crate) use continuation::Continuation;
 use continuation::TokenKey;
 use count_plan::CountPlan;
-use page::{GroupCollector, PageCollector};
+use pager::Pager;
 use policy_limits::PolicyLimits;
-use scan::{IdentityCollector, RowCounter, RowSink, Scan};
 use selection::Selection;
-use steps::{Caller, CountSink, ScanResult, StepKind, Steps};
+use steps::{Caller, StepKind, Steps};
 
 pub use ironhub_api::views::{Cursor, QueryPage, QueryRow, RegistryCounts, RowKey};
 
 /// Maximum number of concurrent scans for jobs and configurations; further ones wait.
 const OWN_SCANS_MAX: usize = 4;
+/// Partitions that one count scans at the same time. Each one can hold the maximum of groups in memory.
+const SCANS_AT_ONCE: usize = 4;
+/// Partitions that one query asks at the same time if each has little to read.
+const READS_AT_ONCE: usize = 16;
 
-/// Executes queries. Its clones share their limits.
-#[derive(Clone)]
-pub struct Queries {
-    contexts: Arc<[Arc<PartitionContext>]>,
-    policy_limits: Arc<PolicyLimits>,
+/// The limits of all queries on a node.
+pub(crate) struct QueryLimits {
+    policies: PolicyLimits,
     own_scans: Arc<Semaphore>,
-    steps: Arc<Steps>,
+    steps: Steps,
 }
 
-impl Default for Queries {
+impl Default for QueryLimits {
     fn default() -> Self {
         Self {
-            contexts: Arc::default(),
-            policy_limits: Arc::default(),
+            policies: PolicyLimits::default(),
             own_scans: Arc::new(Semaphore::new(OWN_SCANS_MAX)),
-            steps: Arc::default(),
+            steps: Steps::default(),
         }
     }
 }
 
-impl Queries {
-    /// A clone that reads these device partitions, in their order. There must be at least one.
-    pub(crate) fn of(&self, contexts: impl Iterator<Item = Arc<PartitionContext>>) -> Self {
-        Self { contexts: contexts.collect(), ..self.clone() }
-    }
+/// Executes queries. They see every acknowledged change, and fail with `NoLeader` if they need a partition without a leader.
+#[derive(Clone, Copy)]
+pub(crate) struct Queries<'a> {
+    leader: &'a Leader,
+    limits: &'a QueryLimits,
+}
 
-    pub(crate) fn contexts(&self) -> &[Arc<PartitionContext>] {
-        &self.contexts
+impl Leader {
+    pub(crate) fn queries(&self) -> Queries<'_> {
+        Queries { leader: self, limits: &self.state.query_limits }
     }
+}
 
+impl Queries<'_> {
     /// Returns one page of a query result with at most `rows_max` rows, which must not be 0. `continuation` comes from
     /// the previous page. If a scan takes long, a page can have fewer rows or none, and still a continuation. Groups
     /// are always returned as one page. `policy` is the shared access policy of the caller.
     ///
     /// Errors: `InvalidArgument` for an invalid query, or a continuation of another query. `Busy` if the policy has too
     /// many concurrent queries.
-    pub async fn page(
-        &self,
+    pub(crate) async fn page(
+        self,
         policy: &str,
         text: &str,
         rows_max: usize,
         continuation: Option<&str>,
     ) -> Result<QueryPage, HubError> {
         let query = Query::parse(text)?;
-        let key = self.token_key();
+        let item_type = query.item_type().into();
+        let key = TokenKey::of(&self.leader.policies());
         let start = match continuation {
             Some(token) => key.open(token, text)?,
             None => Continuation { at: Cursor::default(), rows_left: query.top },
         };
-        let permit = self.policy_limits.acquire(policy)?;
-        let memory = permit.begin_page();
-        let caller = Caller::Service(permit);
-        let selection = Selection::Query(query.clone());
-        match query.aggregator() {
-            Some(aggregator) => self.collect_groups(&query, aggregator, &caller).await,
-            None => {
-                let scan = Scan::new(self.contexts.clone(), selection, start.at);
-                let collector = PageCollector::new(&query, rows_max, start.rows_left, memory);
-                let ScanResult { sink, at } =
-                    self.steps.run(scan, collector, &caller, true).await?;
-                let rows_left = sink.rows_left();
-                let next = at.filter(|_| rows_left != Some(0));
-                let token = next.map(|at| key.seal(&Continuation { at, rows_left }, text));
-                Ok(sink.page(token))
-            }
+        let caller = Caller::of_service(self.limits.policies.acquire(policy)?);
+        if let Some(groups) = query.aggregator() {
+            let rows = self.collect_groups(text, groups, &caller).await?;
+            let rows = rows.into_iter().map(QueryRow::Columns).collect();
+            return Ok(QueryPage { item_type, rows, continuation: None });
         }
+        let partitions = self.list_partitions(&Selection::Query(query));
+        let rows_max = start.rows_left.map_or(rows_max, |top| top.min(rows_max as u64) as usize);
+        let pager = Pager::new(self, policy, text, rows_max);
+        let (rows, next) = pager.collect(&partitions, start.at, &caller).await?;
+        let rows_left = start.rows_left.map(|top| top - rows.len() as u64);
+        let next = next.filter(|_| rows_left != Some(0));
+        let continuation = next.map(|at| key.seal(&Continuation { at, rows_left }, text));
+        Ok(QueryPage { item_type, rows, continuation })
     }
 
-    /// Returns up to `max` targets in the order of the scan, starting after `after`, and the position at which to
+    /// Returns up to `max` targets of a job in the order of the scan, starting after `after`, and the position at which to
     /// continue, or `None` at the end. The position remains valid after a restart.
-    pub async fn targets(
-        &self,
-        target: &Target,
+    pub(crate) async fn targets(
+        self,
+        condition: &str,
         after: Option<Cursor>,
         max: usize,
     ) -> Result<(Vec<IdentityId>, Option<Cursor>), HubError> {
-        let caller = self.own_caller().await?;
-        let selection = Selection::Target(target.clone());
-        let scan = Scan::new(self.contexts.clone(), selection, after.unwrap_or_default());
-        let ScanResult { sink, at } =
-            self.steps.run(scan, IdentityCollector::new(max), &caller, false).await?;
-        Ok((sink.found, at))
-    }
-
-    /// The number of targets.
-    pub async fn count_targets(&self, target: &Target) -> Result<u64, HubError> {
-        self.count(Selection::Target(target.clone())).await
+        let _caller = self.own_caller().await?;
+        let text = SelectionText::Job(condition.to_owned());
+        let partitions = self.list_partitions(&Selection::parse(&text)?);
+        let mut found = Vec::new();
+        let mut at = after.unwrap_or_default();
+        while let Some(from) = list_starts(&partitions, at).next() {
+            at = start_of(from.partition.next());
+            let output = ScanOutput::Identities(max - found.len());
+            let request = ScanPartition { from, selection: text.clone(), output, is_short: false };
+            let reply = self.leader.call(request).await?;
+            found.extend(reply.identities);
+            if reply.is_full {
+                return Ok((found, reply.next));
+            }
+            at = reply.next.unwrap_or(at);
+        }
+        Ok((found, None))
     }
 
     /// The number of rows that a query returns. It is the value of a configuration metric (service-protocols.md 2.11).
-    pub async fn count_rows(&self, query: &Query) -> Result<u64, HubError> {
-        let top = query.top.unwrap_or(u64::MAX);
-        match query.aggregator() {
-            Some(aggregator) => {
-                let caller = self.own_caller().await?;
-                Ok(self.collect_groups(query, aggregator, &caller).await?.rows.len() as u64)
-            }
-            None => Ok(self.count(Selection::Query(query.clone())).await?.min(top)),
-        }
+    pub(crate) async fn count_rows(self, text: &str) -> Result<u64, HubError> {
+        let query = Query::parse(text)?;
+        let Some(groups) = query.aggregator() else {
+            let count = self.count(SelectionText::Query(text.to_owned())).await?;
+            return Ok(count.min(query.top.unwrap_or(u64::MAX)));
+        };
+        Ok(self.collect_groups(text, groups, &self.own_caller().await?).await?.len() as u64)
     }
 
-    async fn count(&self, selection: Selection) -> Result<u64, HubError> {
-        let caller = self.own_caller().await?;
-        let count_plan = CountPlan::of_rows(&selection);
-        Ok(self.count_into(RowCounter::default(), count_plan, selection, &caller).await?.0)
+    /// The number of rows that meet a condition.
+    pub(crate) async fn count(self, text: SelectionText) -> Result<u64, HubError> {
+        let mut count = 0;
+        let add = |reply: ScanReply| {
+            count += reply.count;
+            Ok(())
+        };
+        self.scan_all(text, ScanOutput::Count, &self.own_caller().await?, add).await?;
+        Ok(count)
     }
 
-    /// Calculates the groups of a query, as one page.
     async fn collect_groups(
-        &self,
-        query: &Query,
-        groups: Aggregator,
+        self,
+        text: &str,
+        mut groups: Aggregator,
         caller: &Caller,
-    ) -> Result<QueryPage, HubError> {
-        let collector = GroupCollector::new(query, groups);
-        let selection = Selection::Query(query.clone());
-        Ok(self.count_into(collector, CountPlan::of_counts(query), selection, caller).await?.page())
+    ) -> Result<Vec<Object>, HubError> {
+        let add = |reply: ScanReply| Ok(groups.merge(reply.groups.0)?);
+        self.scan_all(SelectionText::Query(text.to_owned()), ScanOutput::Groups, caller, add)
+            .await?;
+        Ok(groups.finish())
     }
 
-    /// Counts rows with counters and indexes if possible, or by reading all of them.
-    async fn count_into<T: CountSink + RowSink + Clone + Send + 'static>(
-        &self,
-        sink: T,
-        count_plan: Option<CountPlan>,
-        selection: Selection,
+    /// Scans several partitions at the same time, and passes the replies to `add` in no particular order.
+    async fn scan_all(
+        self,
+        text: SelectionText,
+        output: ScanOutput,
         caller: &Caller,
-    ) -> Result<T, HubError> {
-        if let Some(count_plan) = count_plan
-            && let Some(done) =
-                self.count_without_scan(count_plan, selection.clone(), sink.clone()).await?
-        {
-            return Ok(done);
-        }
-        let scan = Scan::new(self.contexts.clone(), selection, Cursor::default());
-        Ok(self.steps.run(scan, sink, caller, false).await?.sink)
-    }
-
-    /// Counts rows with counters and indexes. Returns `None` if they are not sufficient.
-    async fn count_without_scan<T: CountSink + Send + 'static>(
-        &self,
-        count_plan: CountPlan,
-        selection: Selection,
-        mut counter: T,
-    ) -> Result<Option<T>, HubError> {
-        let shared = Arc::new((count_plan, selection));
-        for context in &*self.contexts {
-            let context = context.clone();
-            let shared = shared.clone();
-            let kind = if shared.0.reads_index() { StepKind::Scan } else { StepKind::Short };
-            let step = self.steps.one(kind, move || -> Result<Option<T>, HubError> {
-                let (count_plan, selection) = &*shared;
-                let devices = count_plan.devices(&context, selection).map_err(hub_error)?;
-                let Some(devices) = devices else { return Ok(None) };
-                for value_count in
-                    devices.iter().filter(|value_count| selection.is_met(*value_count))
-                {
-                    counter.add_count(value_count, value_count.rows)?;
-                }
-                Ok(Some(counter))
-            });
-            match step.await?? {
-                Some(done) => counter = done,
-                None => return Ok(None),
+        add: impl FnMut(ScanReply) -> Result<(), HubError> + Send,
+    ) -> Result<(), HubError> {
+        let selection = Selection::parse(&text)?;
+        let has_counters =
+            CountPlan::of(&selection, &output).is_some_and(|plan| plan.reads_counters());
+        let (text, output, add) = (&text, &output, &Mutex::new(add));
+        let scan = |partition| async move {
+            let mut next = Some(start_of(partition));
+            while let Some(from) = next {
+                let is_short = caller.wait_for_turn().await? == StepKind::Short;
+                let request = ScanPartition {
+                    from,
+                    selection: text.clone(),
+                    output: output.clone(),
+                    is_short,
+                };
+                let reply = self.leader.call(request).await?;
+                caller.note(&reply);
+                next = reply.next.clone();
+                add.lock()(reply)?;
             }
-        }
-        Ok(Some(counter))
+            Ok(())
+        };
+        let at_once = if has_counters { READS_AT_ONCE } else { SCANS_AT_ONCE };
+        stream::iter(self.list_partitions(&selection))
+            .map(Ok)
+            .try_for_each_concurrent(at_once, scan)
+            .await
+    }
+
+    /// The partitions that can have rows, in ascending order. A query for certain devices needs no other leaders.
+    fn list_partitions(self, selection: &Selection) -> Vec<PartitionId> {
+        let Plan::Devices(ids) = selection.plan(&[]) else {
+            return self.leader.device_partitions().collect();
+        };
+        let devices = ids.iter().filter_map(|id| DeviceId::new(id).ok());
+        let mut partitions = Vec::from_iter(devices.map(|id| self.leader.state.partition_of(&id)));
+        partitions.sort_unstable();
+        partitions.dedup();
+        partitions
     }
 
     /// The number of devices, disabled devices and connected devices of the hub.
-    pub fn counts(&self) -> Result<RegistryCounts, HubError> {
+    pub(crate) async fn counts(self) -> Result<RegistryCounts, HubError> {
         let mut sum = RegistryCounts::default();
-        for context in &*self.contexts {
-            let part = context.read(records::counts)?;
+        for part in self.leader.call_partitions(|partition| CountDevices { partition }).await? {
             sum.devices += part.devices;
             sum.disabled += part.disabled;
             sum.connected += part.connected;
@@ -230,19 +245,27 @@ impl Queries {
 
     /// Reads a limited number of records for a service, as a short read.
     pub(crate) async fn read<R: Send + 'static>(
-        &self,
+        self,
         read: impl FnOnce() -> R + Send + 'static,
     ) -> Result<R, HubError> {
-        self.steps.one(StepKind::Short, read).await
+        self.limits.steps.one(StepKind::Short, read).await
     }
 
-    async fn own_caller(&self) -> Result<Caller, HubError> {
-        let permit = self.own_scans.clone().acquire_owned().await;
+    async fn own_caller(self) -> Result<Caller, HubError> {
+        let permit = self.limits.own_scans.clone().acquire_owned().await;
         Ok(Caller::Hub { _permit: permit.map_err(|_| HubError::ShuttingDown)? })
     }
+}
 
-    fn token_key(&self) -> TokenKey {
-        // There is at least one partition.
-        TokenKey::of(&self.contexts[0].facts().policies.load())
-    }
+/// The position before the first row of a partition.
+pub(super) fn start_of(partition: PartitionId) -> Cursor {
+    Cursor { partition, after: None }
+}
+
+/// For each of the partitions that a scan at this position has yet to read, the position at which it begins there.
+fn list_starts(partitions: &[PartitionId], at: Cursor) -> impl Iterator<Item = Cursor> + Send {
+    let rest = &partitions[partitions.partition_point(|partition| *partition < at.partition)..];
+    rest.iter().copied().map(move |partition| {
+        if partition == at.partition { at.clone() } else { start_of(partition) }
+    })
 }

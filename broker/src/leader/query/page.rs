@@ -1,6 +1,8 @@
-//! Pages and groups of query results.
+//! Collects the rows or the groups of a query in one partition.
 
-use ironhub_api::views::{QueryPage, QueryRow};
+use ironhub_api::replies::Json;
+use ironhub_api::requests::reads::{PageLimits, ScanReply};
+use ironhub_api::views::QueryRow;
 use ironhub_domain::HubError;
 use ironhub_domain::json::memory::object_bytes;
 use ironhub_domain::query::{Aggregator, Query, Row, Select};
@@ -13,49 +15,32 @@ use super::scan::{RowSink, SinkStatus};
 use super::selection::output_parts;
 use super::steps::CountSink;
 
-/// Approximate maximum size of a page as JSON. A page that reaches it is full.
-const BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// A page is also full if its parsed rows need this much memory.
-const MEMORY_BYTES_MAX: usize = 8 * 1024 * 1024;
-
-/// Collects the rows of a page.
+/// Collects rows for a page.
 pub(super) struct PageCollector {
     query: Query,
     output_parts: Parts,
     rows: Vec<QueryRow>,
-    rows_max: usize,
-    /// The remaining rows of the TOP clause, including those of this page.
-    top: Option<u64>,
+    limits: PageLimits,
     bytes: usize,
     memory: PageMemory,
 }
 
 impl PageCollector {
-    pub(super) fn new(
-        query: &Query,
-        rows_max: usize,
-        top: Option<u64>,
-        memory: PageMemory,
-    ) -> Self {
+    pub(super) fn new(query: &Query, limits: PageLimits, memory: PageMemory) -> Self {
         Self {
             query: query.clone(),
             output_parts: output_parts(query),
             rows: Vec::new(),
-            rows_max,
-            top,
+            limits,
             bytes: 0,
             memory,
         }
     }
+}
 
-    /// The remaining rows of the TOP clause after this page.
-    pub(super) fn rows_left(&self) -> Option<u64> {
-        self.top.map(|top| top.saturating_sub(self.rows.len() as u64))
-    }
-
-    pub(super) fn page(self, continuation: Option<String>) -> QueryPage {
-        QueryPage { item_type: self.query.item_type().into(), rows: self.rows, continuation }
+impl From<PageCollector> for ScanReply {
+    fn from(PageCollector { rows, bytes, memory, .. }: PageCollector) -> Self {
+        Self { rows, json_bytes: bytes, memory_bytes: memory.bytes(), ..Self::default() }
     }
 }
 
@@ -65,16 +50,14 @@ impl RowSink for PageCollector {
     }
 
     fn room(&self) -> usize {
-        let page = self.rows_max.saturating_sub(self.rows.len());
-        let top = self.rows_left().and_then(|top| usize::try_from(top).ok());
-        top.map_or(page, |top| page.min(top))
+        self.limits.rows - self.rows.len()
     }
 
     fn push(&mut self, row: Candidate) -> Result<SinkStatus, HubError> {
-        let is_full = self.rows.len() >= self.rows_max
-            || self.bytes >= BYTES_MAX
-            || self.memory.is_full(MEMORY_BYTES_MAX);
-        if is_full || self.rows_left() == Some(0) {
+        if self.room() == 0
+            || self.bytes >= self.limits.json_bytes
+            || self.memory.is_full(self.limits.memory_bytes)
+        {
             return Ok(SinkStatus::Full);
         }
         let row = match (&self.query.select, row) {
@@ -106,22 +89,20 @@ impl RowSink for PageCollector {
 }
 
 /// Collects rows into groups.
-#[derive(Clone)]
 pub(super) struct GroupCollector {
-    item_type: &'static str,
     output_parts: Parts,
     groups: Aggregator,
 }
 
 impl GroupCollector {
     pub(super) fn new(query: &Query, groups: Aggregator) -> Self {
-        Self { item_type: query.item_type(), output_parts: output_parts(query), groups }
+        Self { output_parts: output_parts(query), groups }
     }
+}
 
-    /// Returns all groups as one page.
-    pub(super) fn page(self) -> QueryPage {
-        let rows = self.groups.finish().into_iter().map(QueryRow::Columns).collect();
-        QueryPage { item_type: self.item_type.into(), rows, continuation: None }
+impl From<GroupCollector> for ScanReply {
+    fn from(collector: GroupCollector) -> Self {
+        Self { groups: Json(collector.groups.into_partial()), ..Self::default() }
     }
 }
 

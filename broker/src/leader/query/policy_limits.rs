@@ -48,11 +48,19 @@ pub(super) struct QueryPermit {
 impl PolicyLimits {
     /// Starts a query. Returns [`HubError::Busy`] if the policy has [`QUERIES_MAX`] concurrent queries.
     pub(super) fn acquire(&self, policy: &str) -> Result<QueryPermit, HubError> {
-        let mut policy_limits = self.0.lock();
-        policy_limits.retain(|_, policy_limit| Arc::strong_count(policy_limit) > 1);
-        let policy_limit = policy_limits.entry(policy.to_owned()).or_default().clone();
+        let policy_limit = self.find(policy);
         let query = policy_limit.queries.clone().try_acquire_owned().map_err(|_| HubError::Busy)?;
         Ok(QueryPermit { policy_limit, _query: query })
+    }
+
+    pub(super) fn begin_page(&self, policy: &str) -> PageMemory {
+        PageMemory { policy_limit: self.find(policy), bytes: 0 }
+    }
+
+    fn find(&self, policy: &str) -> Arc<PolicyLimit> {
+        let mut policy_limits = self.0.lock();
+        policy_limits.retain(|_, policy_limit| Arc::strong_count(policy_limit) > 1);
+        policy_limits.entry(policy.to_owned()).or_default().clone()
     }
 
     /// The number of running and waiting queries.
@@ -73,6 +81,10 @@ pub(super) struct PageMemory {
 }
 
 impl PageMemory {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
         self.policy_limit.memory_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -92,10 +104,6 @@ impl Drop for PageMemory {
 }
 
 impl QueryPermit {
-    pub(super) fn begin_page(&self) -> PageMemory {
-        PageMemory { policy_limit: self.policy_limit.clone(), bytes: 0 }
-    }
-
     /// Waits until the policy may run another scan. Returns `None` at the deadline.
     pub(super) async fn scan(&self, deadline: Instant) -> Option<OwnedSemaphorePermit> {
         let permit = self.policy_limit.scans.clone().acquire_owned();
@@ -111,7 +119,7 @@ mod tests {
     fn the_pages_of_a_policy_share_their_memory() {
         let limits = PolicyLimits::default();
         let [mut large, mut small, mut other] =
-            ["a", "a", "b"].map(|policy| limits.acquire(policy).unwrap().begin_page());
+            ["a", "a", "b"].map(|policy| limits.begin_page(policy));
         large.add(MEMORY_BYTES_MAX);
         assert!(!small.is_full(usize::MAX), "each page gets a row");
         small.add(1);

@@ -1,30 +1,33 @@
-//! Iterates over partitions and rows.
+//! Iterates over the rows of a partition that this node leads.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ironhub_api::views::Cursor;
+use ironhub_api::requests::reads::{ScanOutput, ScanPartition, ScanReply};
+use ironhub_api::views::{Cursor, RowKey};
 use ironhub_cluster::placement::partition_of;
-use ironhub_cluster::storage::StorageError;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::IdentityId;
 use ironhub_domain::query::Row;
 
+use super::Queries;
 use super::access_path::{AccessPath, Candidate};
+use super::count_plan::CountPlan;
 use super::device_row::Parts;
 use super::filter::Filter;
+use super::page::{GroupCollector, PageCollector};
 use super::selection::Selection;
-use super::steps::CountSink;
+use super::steps::{CountSink, StepKind};
 use crate::leader::context::PartitionContext;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
 /// Approximate number of rows of one step. A step always runs to its end, even if the caller no longer waits.
-const STEP_ROWS: usize = 512;
+pub(super) const STEP_ROWS: usize = 512;
 /// Time limit for evaluating the rows of one step, because a condition on long arrays can be slow.
 const STEP_TIME_MAX: Duration = Duration::from_millis(10);
-/// Cost of starting with a partition, in rows.
-const PARTITION_ROWS: usize = 16;
+/// Cost of reading a chunk, in rows.
+const CHUNK_ROWS: usize = 16;
 
 /// Receives the rows that meet the condition.
 pub(super) trait RowSink {
@@ -62,48 +65,99 @@ pub(super) enum Progress {
     Ended,
 }
 
-/// The index of the partition to which a device belongs.
-fn partition(contexts: &[Arc<PartitionContext>], device: &DeviceId) -> usize {
-    partition_of(device.as_str().as_bytes(), contexts.len() as u32).device_index()
+impl Queries<'_> {
+    /// Continues a scan in a partition that this node leads.
+    pub(in crate::leader) async fn scan_partition(
+        self,
+        request: ScanPartition,
+    ) -> Result<ScanReply, HubError> {
+        let ScanPartition { from: Cursor { partition, after }, selection, output, is_short } =
+            request;
+        let selection = Selection::parse(&selection)?;
+        let plan = CountPlan::of(&selection, &output).filter(|_| after.is_none());
+        let context = self.leader.state.context_at(partition)?;
+        let scan = Scan { context, selection, after, read: 0, access_path: None };
+        let kind = if is_short { StepKind::Short } else { StepKind::Scan };
+        let steps = &self.limits.steps;
+        let mismatch =
+            || HubError::Internal("the output of a scan does not match its query".into());
+        match (output, &scan.selection) {
+            (ScanOutput::Identities(max), _) => {
+                steps.run(scan, IdentityCollector { found: Vec::new(), max }, kind).await
+            }
+            (ScanOutput::Count, _) => self.count_into(RowCounter(0), plan, scan, kind).await,
+            (ScanOutput::Groups, Selection::Query(query)) => {
+                let collector =
+                    GroupCollector::new(query, query.aggregator().ok_or_else(mismatch)?);
+                self.count_into(collector, plan, scan, kind).await
+            }
+            (ScanOutput::Rows(limits), Selection::Query(query)) => {
+                let memory = self.limits.policies.begin_page(&limits.policy);
+                let collector = PageCollector::new(query, limits, memory);
+                steps.run(scan, collector, kind).await
+            }
+            (ScanOutput::Groups | ScanOutput::Rows(_), Selection::Target(_)) => Err(mismatch()),
+        }
+    }
+
+    /// Counts rows with counters and indexes if possible, or else by reading them.
+    async fn count_into<T: CountSink + RowSink + Into<ScanReply> + Send + 'static>(
+        self,
+        mut sink: T,
+        plan: Option<CountPlan>,
+        mut scan: Scan,
+        kind: StepKind,
+    ) -> Result<ScanReply, HubError> {
+        if let Some(plan) = plan {
+            let kind = if plan.reads_index() { StepKind::Scan } else { StepKind::Short };
+            let step =
+                self.limits.steps.one(kind, move || (scan.count(&plan, &mut sink), scan, sink));
+            let is_complete;
+            (is_complete, scan, sink) = step.await?;
+            if is_complete? {
+                return Ok(sink.into());
+            }
+        }
+        self.limits.steps.run(scan, sink, kind).await
+    }
 }
 
 /// A running scan.
 pub(super) struct Scan {
-    contexts: Arc<[Arc<PartitionContext>]>,
+    context: Arc<PartitionContext>,
     selection: Selection,
-    at: Cursor,
-    /// The access path for the current partition.
+    /// The last row that was processed.
+    after: Option<RowKey>,
+    /// The number of rows that were read.
+    read: usize,
+    /// Chosen in the first step.
     access_path: Option<AccessPath>,
 }
 
 impl Scan {
-    pub(super) fn new(
-        contexts: Arc<[Arc<PartitionContext>]>,
-        selection: Selection,
-        at: Cursor,
-    ) -> Self {
-        Self { contexts, selection, at, access_path: None }
+    /// Completes the reply after the last step.
+    pub(super) fn add_position(self, reply: ScanReply, progress: Progress) -> ScanReply {
+        let next = (progress != Progress::Ended)
+            .then(|| Cursor { partition: self.context.id(), after: self.after });
+        ScanReply { next, is_full: progress == Progress::Full, read: self.read, ..reply }
     }
 
-    pub(super) fn into_cursor(self) -> Cursor {
-        self.at
+    /// Counts all rows with counters and indexes. Returns false, and counts nothing, if they are not sufficient.
+    fn count(&self, plan: &CountPlan, sink: &mut dyn CountSink) -> Result<bool, HubError> {
+        let counts = plan.devices(&self.context, &self.selection).map_err(hub_error)?;
+        for count in counts.iter().flatten().filter(|count| self.selection.is_met(*count)) {
+            sink.add_count(count, count.rows)?;
+        }
+        Ok(counts.is_some())
     }
 
     /// Processes about [`STEP_ROWS`] rows. Reads from the disk.
     pub(super) fn step(&mut self, sink: &mut dyn RowSink) -> Result<Progress, HubError> {
+        let access_path = self.access_path.take().map_or_else(|| self.choose_access_path(), Ok)?;
+        let access_path = &*self.access_path.insert(access_path);
+        let context = &*self.context;
         let mut rows_left = STEP_ROWS;
         while rows_left > 0 {
-            let Some(context) = self.contexts.get(self.at.partition.device_index()).cloned() else {
-                return Ok(Progress::Ended);
-            };
-            let access_path = match self.access_path.take() {
-                Some(access_path) => access_path,
-                None => self.choose_access_path(&context)?,
-            };
-            let store = context.store();
-            let partition = context.id();
-            let source = self.selection.source();
-            let after = self.at.after.as_ref();
             // Without a condition, read only the rows that the sink accepts, and one more that shows whether there are
             // others.
             let max = if self.selection.is_all() {
@@ -112,67 +166,58 @@ impl Scan {
                 STEP_ROWS
             };
             let started = Instant::now();
-            let chunk =
-                access_path.chunk(store, partition, source, after, max).map_err(hub_error)?;
-            if self.selection.parts().presence || sink.parts().presence {
-                let identities = chunk.candidates.iter().map(|row| row.key().identity);
-                context.recent_activity().load(identities)?;
-            }
-            let is_dense = matches!(access_path, AccessPath::Scan);
-            self.access_path = Some(access_path);
-            rows_left = rows_left.saturating_sub(chunk.candidates.len() + PARTITION_ROWS);
+            let chunk = context.read(|store, partition| {
+                access_path.chunk(
+                    store,
+                    partition,
+                    self.selection.source(),
+                    self.after.as_ref(),
+                    max,
+                )
+            })?;
+            self.read += chunk.candidates.len();
+            rows_left = rows_left.saturating_sub(chunk.candidates.len() + CHUNK_ROWS);
             // Allow at least the time that reading took, because the remaining rows must be read again.
             let until = Instant::now() + started.elapsed().max(STEP_TIME_MAX);
-            let mut filter = Filter::new(&self.selection, &context, sink, until);
-            let taken = if is_dense {
+            let mut filter = Filter::new(&self.selection, context, sink, until);
+            let taken = if matches!(access_path, AccessPath::Scan) {
                 filter.in_one_pass(chunk.candidates)
             } else {
                 filter.one_by_one(chunk.candidates)
             };
             if let Some(last) = filter.last {
-                self.at.after = Some(last);
+                self.after = Some(last);
             }
-            match taken? {
-                SinkStatus::Ready => {}
-                SinkStatus::Full => return Ok(Progress::Full),
-                SinkStatus::TimeOver => return Ok(Progress::More),
-            }
-            match chunk.read_to {
-                Some(key) => self.at.after = Some(key),
-                None => {
-                    self.at = Cursor { partition: self.at.partition.next(), after: None };
-                    self.access_path = None;
-                }
+            match (taken?, chunk.read_to) {
+                (SinkStatus::Full, _) => return Ok(Progress::Full),
+                (SinkStatus::TimeOver, _) => return Ok(Progress::More),
+                (SinkStatus::Ready, None) => return Ok(Progress::Ended),
+                (SinkStatus::Ready, read_to) => self.after = read_to,
             }
         }
-        let is_end = self.at.partition.device_index() >= self.contexts.len();
-        Ok(if is_end { Progress::Ended } else { Progress::More })
+        Ok(Progress::More)
     }
 
-    fn choose_access_path(&self, context: &PartitionContext) -> Result<AccessPath, HubError> {
-        let paths = match records::indexed_tags(context.store(), context.id()) {
-            // A query for devices of other partitions does not read this one.
-            Err(StorageError::NoLeader(_)) => Vec::new(),
-            paths => paths.map_err(hub_error)?,
-        };
+    fn choose_access_path(&self) -> Result<AccessPath, HubError> {
+        let paths = self.context.read(records::indexed_tags)?;
         let indexed: Vec<Vec<String>> =
             paths.iter().map(|path| path.split('.').map(str::to_owned).collect()).collect();
-        let here = self.at.partition.device_index();
         Ok(AccessPath::new(self.selection.plan(&indexed), self.selection.source(), |device| {
-            partition(&self.contexts, device) == here
+            partition_of(device.as_str().as_bytes(), self.context.facts().partitions)
+                == self.context.id()
         }))
     }
 }
 
 /// Collects identities.
-pub(super) struct IdentityCollector {
-    pub(super) found: Vec<IdentityId>,
+struct IdentityCollector {
+    found: Vec<IdentityId>,
     max: usize,
 }
 
-impl IdentityCollector {
-    pub(super) fn new(max: usize) -> Self {
-        Self { found: Vec::new(), max }
+impl From<IdentityCollector> for ScanReply {
+    fn from(collector: IdentityCollector) -> Self {
+        Self { identities: collector.found, ..Self::default() }
     }
 }
 
@@ -191,8 +236,13 @@ impl RowSink for IdentityCollector {
 }
 
 /// Counts rows.
-#[derive(Clone, Default)]
-pub(super) struct RowCounter(pub(super) u64);
+struct RowCounter(u64);
+
+impl From<RowCounter> for ScanReply {
+    fn from(RowCounter(count): RowCounter) -> Self {
+        Self { count, ..Self::default() }
+    }
+}
 
 impl CountSink for RowCounter {
     fn add_count(&mut self, _row: &dyn Row, rows: u64) -> Result<(), HubError> {

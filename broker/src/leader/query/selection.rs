@@ -1,7 +1,9 @@
 //! The rows that a scan selects.
 
+use ironhub_api::requests::reads::SelectionText;
 use ironhub_domain::query::{
-    ColumnValue, Expression, Path, Plan, Query, Row, Select, Source, Target,
+    ColumnValue, Condition, Dialect, Expression, Path, Plan, Query, QueryError, Row, Select,
+    Source, Target,
 };
 
 use super::device_row::Parts;
@@ -14,6 +16,16 @@ pub(super) enum Selection {
 }
 
 impl Selection {
+    pub(super) fn parse(text: &SelectionText) -> Result<Self, QueryError> {
+        let (source, condition) = match text {
+            SelectionText::Query(text) => return Query::parse(text).map(Self::Query),
+            SelectionText::Job(text) => return Target::of_job(text).map(Self::Target),
+            SelectionText::Devices(text) => (Source::Devices, text),
+            SelectionText::Modules(text) => (Source::Modules, text),
+        };
+        Ok(Self::Target(Target::Where(source, Condition::parse(condition, Dialect::Rows(source))?)))
+    }
+
     pub(super) fn source(&self) -> Source {
         match self {
             Self::Query(query) => query.source,

@@ -2,26 +2,72 @@
 //! remain available, regardless of the number of scans.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use ironhub_api::views::Cursor;
+use ironhub_api::requests::reads::ScanReply;
 use ironhub_domain::HubError;
 use ironhub_domain::query::Row;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 use super::policy_limits::QueryPermit;
-use super::scan::{Progress, RowSink, Scan};
+use super::scan::{Progress, RowSink, STEP_ROWS, Scan};
 
 /// Time limit for the request of a service. It then returns the rows that were found, or [`HubError::Busy`] if no rows
 /// were found. This is shorter than the timeouts of SDKs (24 s in the Java service client).
 pub(super) const TIME_MAX: Duration = Duration::from_secs(10);
+/// Time after which a leader replies with the progress of a scan.
+const REPLY_TIME: Duration = Duration::from_millis(100);
 
 /// The caller of a scan.
 pub(super) enum Caller {
     /// A service that waits for the response. Its first step does not wait for other scans.
-    Service(QueryPermit),
+    Service {
+        permit: QueryPermit,
+        deadline: Instant,
+        /// The rows that it has read. The first [`STEP_ROWS`] are its first step.
+        read: AtomicUsize,
+        /// Its permit for the further steps, or `None` if it got none in time.
+        scan: OnceCell<Option<OwnedSemaphorePermit>>,
+    },
     /// A job or configuration, which has this permit.
     Hub { _permit: OwnedSemaphorePermit },
+}
+
+impl Caller {
+    pub(super) fn of_service(permit: QueryPermit) -> Self {
+        Self::Service {
+            permit,
+            deadline: Instant::now() + TIME_MAX,
+            read: 0.into(),
+            scan: OnceCell::new(),
+        }
+    }
+
+    /// Returns the kind of the next step. Fails with `Busy` if a service has waited [`TIME_MAX`] for the other scans of its policy.
+    pub(super) async fn wait_for_turn(&self) -> Result<StepKind, HubError> {
+        let Self::Service { permit, deadline, read, scan } = self else {
+            return Ok(StepKind::Scan);
+        };
+        if read.load(Ordering::Relaxed) < STEP_ROWS {
+            return Ok(StepKind::Short);
+        }
+        let scan = scan.get_or_init(|| permit.scan(*deadline)).await;
+        scan.as_ref().map(|_| StepKind::Scan).ok_or(HubError::Busy)
+    }
+
+    /// Counts the work for a reply. A step that has run out of time counts as a whole one.
+    pub(super) fn note(&self, reply: &ScanReply) {
+        if let Self::Service { read, .. } = self {
+            let is_whole = reply.next.is_some() && !reply.is_full;
+            read.fetch_add(if is_whole { STEP_ROWS } else { reply.read }, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether a service has waited for [`TIME_MAX`].
+    pub(super) fn is_late(&self) -> bool {
+        matches!(self, Self::Service { deadline, .. } if Instant::now() >= *deadline)
+    }
 }
 
 /// The kind of a step. Each kind has its own limit.
@@ -37,12 +83,6 @@ pub(super) enum StepKind {
 pub(super) trait CountSink {
     /// Adds a number of rows that have the same values in all columns that the query uses.
     fn add_count(&mut self, row: &dyn Row, rows: u64) -> Result<(), HubError>;
-}
-
-/// The result of a scan: the sink, and the position at which to continue, or `None` at the end.
-pub(super) struct ScanResult<T> {
-    pub(super) sink: T,
-    pub(super) at: Option<Cursor>,
 }
 
 /// Limits the concurrent steps of a node: half of its processors for scans and half for short reads, and at least one
@@ -64,23 +104,15 @@ impl Default for Steps {
 }
 
 impl Steps {
-    /// Executes a scan step by step on the blocking pool. If the caller no longer waits, the scan ends after the
-    /// current step.
-    ///
-    /// If `is_partial` is set, a scan for a service may end early, after [`TIME_MAX`].
-    pub(super) async fn run<T: RowSink + Send + 'static>(
+    /// Executes one short step of a scan, or several others, on the blocking pool. If the caller no longer waits, the scan ends after
+    /// the current step.
+    pub(super) async fn run<T: RowSink + Into<ScanReply> + Send + 'static>(
         &self,
         mut scan: Scan,
         mut sink: T,
-        caller: &Caller,
-        is_partial: bool,
-    ) -> Result<ScanResult<T>, HubError> {
-        let deadline = Instant::now() + TIME_MAX;
-        let mut kind = match caller {
-            Caller::Service(_) => StepKind::Short,
-            Caller::Hub { .. } => StepKind::Scan,
-        };
-        let mut running = None;
+        kind: StepKind,
+    ) -> Result<ScanReply, HubError> {
+        let deadline = Instant::now() + REPLY_TIME;
         loop {
             let step = self.one(kind, move || {
                 let progress = scan.step(&mut sink);
@@ -88,21 +120,9 @@ impl Steps {
             });
             let progress;
             (scan, sink, progress) = step.await?;
-            kind = StepKind::Scan;
             match progress? {
-                Progress::Ended => return Ok(ScanResult { sink, at: None }),
-                Progress::Full => return Ok(ScanResult { sink, at: Some(scan.into_cursor()) }),
-                Progress::More => {}
-            }
-            let Caller::Service(permit) = caller else { continue };
-            if running.is_none() {
-                running = permit.scan(deadline).await;
-                if running.is_none() && !is_partial {
-                    return Err(HubError::Busy);
-                }
-            }
-            if is_partial && Instant::now() >= deadline {
-                return Ok(ScanResult { sink, at: Some(scan.into_cursor()) });
+                Progress::More if kind == StepKind::Scan && Instant::now() < deadline => {}
+                progress => return Ok(scan.add_position(sink.into(), progress)),
             }
         }
     }

@@ -6,10 +6,10 @@ pub(crate) mod scheduling;
 
 use std::collections::BTreeSet;
 
+use ironhub_api::requests::reads::SelectionText;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::partition::Command;
-use ironhub_domain::query::{Query, Target};
 use ironhub_domain::registry::bulk;
 use serde_json::{Value, json};
 
@@ -214,11 +214,10 @@ fn targets_can_be_listed_and_counted() {
             ("FROM devices.modules WHERE tags.floor = 10", 60),
             ("FROM devices.modules", DEVICES / 10 + 1),
         ] {
-            let target = Target::of_job(text).unwrap();
             let mut found = Vec::new();
             let mut after = None;
             loop {
-                let (more, next) = queries.targets(&target, after, 50).await.unwrap();
+                let (more, next) = queries.targets(text, after, 50).await.unwrap();
                 assert!(more.len() <= 50);
                 found.extend(more);
                 after = next;
@@ -227,10 +226,16 @@ fn targets_can_be_listed_and_counted() {
                 }
             }
             assert_eq!(found.len(), count, "{text}");
-            assert_eq!(queries.count_targets(&target).await.unwrap(), count as u64, "{text}");
+            assert_eq!(
+                queries.count(SelectionText::Job(text.into())).await.unwrap(),
+                count as u64,
+                "{text}"
+            );
         }
-        let nothing = Target::of_configuration("").unwrap();
-        assert_eq!(queries.targets(&nothing, None, 5).await.unwrap(), (Vec::new(), None));
+        assert_eq!(
+            queries.targets("deviceId = 'no id'", None, 5).await.unwrap(),
+            (Vec::new(), None)
+        );
         for (text, rows) in [
             ("SELECT deviceId FROM devices WHERE tags.n < 7", 7),
             ("SELECT TOP 3 deviceId FROM devices", 3),
@@ -239,10 +244,9 @@ fn targets_can_be_listed_and_counted() {
                 7,
             ),
         ] {
-            let query = Query::parse(text).unwrap();
-            assert_eq!(queries.count_rows(&query).await.unwrap(), rows, "{text}");
+            assert_eq!(queries.count_rows(text).await.unwrap(), rows, "{text}");
         }
-        let counts = queries.counts().unwrap();
+        let counts = queries.counts().await.unwrap();
         assert_eq!((counts.devices, counts.disabled), (DEVICES as u64 + 1, 12));
     });
 }
@@ -269,8 +273,9 @@ fn concurrent_queries_are_limited() {
     run_with_hub(async |hub| {
         let queries = hub.leader.queries();
         let text = "SELECT * FROM devices";
-        let all: Vec<_> =
-            (0..QUERIES_MAX).map(|_| queries.policy_limits.acquire(POLICY).ok().unwrap()).collect();
+        let all: Vec<_> = (0..QUERIES_MAX)
+            .map(|_| queries.limits.policies.acquire(POLICY).ok().unwrap())
+            .collect();
         assert_eq!(queries.page(POLICY, text, 1, None).await.err(), Some(HubError::Busy));
         assert_eq!(queries.page("other", text, 1, None).await.unwrap().rows.len(), 1);
         drop(all);

@@ -4,8 +4,8 @@ pub(super) mod bulk;
 pub(super) mod export;
 
 use futures_util::future::join_all;
-use ironhub_api::requests::registry::GetDevice;
-use ironhub_api::requests::steps::{GetRecentActivity, StoreDevice};
+use ironhub_api::requests::reads::ReadDevices;
+use ironhub_api::requests::steps::StoreDevice;
 use ironhub_api::views::{DeviceView, ModuleView};
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
@@ -14,10 +14,8 @@ use ironhub_domain::limits::DEVICE_LIST_MAX;
 use ironhub_domain::registry::{
     DeviceRequest, IfMatch, ModuleRequest, PutDevice, PutMode, PutModule,
 };
-use ironhub_domain::time::UnixMs;
 
-use super::context::{FetchActivity, PartitionContext};
-use super::query::Queries;
+use super::context::PartitionContext;
 use super::{Leader, random_values};
 use crate::clock;
 use crate::partition::records;
@@ -93,48 +91,56 @@ impl IdentityRegistry<'_> {
     pub(crate) async fn list_identities(
         self,
         top: usize,
-        after: Option<DeviceId>,
+        mut after: Option<DeviceId>,
     ) -> Result<Vec<DeviceView>, HubError> {
         let top = top.min(DEVICE_LIST_MAX);
-        let queries = self.leader.current_queries().await;
-        let all = queries.clone();
-        let listed = queries.read(move || list(&all, top, after)).await??;
-        let views = listed.into_iter().map(|view| async move {
-            let device = view.identity.id.clone();
-            if !view.connected && self.leader.state.directory(&device).active(&device).is_none() {
-                return Some(view);
+        // Ids are spread evenly, so twice its share from each partition usually fills the list in one round.
+        let max = top.min(2 * top / self.leader.partition_count() as usize + 8);
+        let mut all = Vec::new();
+        while all.len() < top {
+            let read = |partition| ReadDevices { partition, after: after.clone(), max };
+            let pages = self.leader.call_partitions(read).await?;
+            // The lowest id behind which a partition has not been read.
+            after = pages
+                .iter()
+                .filter_map(|page| Some(&page.get(max - 1)?.identity.id))
+                .min()
+                .cloned();
+            let views = pages.into_iter().flatten();
+            all.extend(
+                views.filter(|view| after.as_ref().is_none_or(|end| view.identity.id <= *end)),
+            );
+            if after.is_none() {
+                break;
             }
-            match self.leader.call(GetDevice { device }).await {
-                Ok(current) => Some(current),
-                // The device was deleted in the meantime.
-                Err(HubError::DeviceNotFound(_)) => None,
-                // A busy actor must not make the list incomplete.
-                Err(_) => Some(view),
-            }
-        });
-        Ok(join_all(views.collect::<Vec<_>>()).await.into_iter().flatten().collect())
+        }
+        all.sort_by(|a, b| a.identity.id.cmp(&b.identity.id));
+        all.truncate(top);
+        Ok(all)
     }
 
-    pub(super) fn recent_activity(
+    /// The first `max` devices behind `after` in a partition that this node leads.
+    pub(super) async fn read_devices(
         self,
         partition: PartitionId,
-        identities: Vec<IdentityId>,
-    ) -> Result<Vec<(IdentityId, UnixMs)>, HubError> {
-        let directory = self.leader.state.directory_at(partition)?;
-        let recent = directory.context().recent_activity();
-        let found = identities
-            .into_iter()
-            .filter_map(|identity| recent.last_activity(&identity).map(|at| (identity, at)));
-        Ok(found.collect())
-    }
-
-    /// Lets a query, which runs on the blocking pool, ask the leader of a partition.
-    pub(super) fn fetch_activity(self, partition: PartitionId) -> FetchActivity {
-        let leader = self.leader.clone();
-        let runtime = tokio::runtime::Handle::current();
-        Box::new(move |identities| {
-            runtime.block_on(leader.call(GetRecentActivity { partition, identities }))
-        })
+        after: Option<DeviceId>,
+        max: usize,
+    ) -> Result<Vec<DeviceView>, HubError> {
+        let directory = &self.leader.state.directory_at(partition)?;
+        let context = directory.context().clone();
+        let stored = self.leader.queries().read(move || -> Result<Vec<_>, HubError> {
+            let devices =
+                context.read(|store, id| records::list_devices(store, id, after.as_ref(), max))?;
+            devices.into_iter().map(|identity| load_view(&context, identity)).collect()
+        });
+        let views = stored.await??.into_iter().map(|stored| async move {
+            match directory.active(&stored.identity.id) {
+                // A busy actor must not make the list incomplete.
+                Some(handle) => handle.view().await.unwrap_or(stored),
+                None => stored,
+            }
+        });
+        Ok(join_all(views).await)
     }
 
     /// A module with its presence.
@@ -178,40 +184,6 @@ impl IdentityRegistry<'_> {
         let device = self.leader.existing_actor(device)?;
         device.ask(|actor, reply, ctx| actor.delete_module(module, if_match, reply, ctx)).await
     }
-}
-
-/// The first `top` devices behind `after` by id, from the records of all partitions. Reads the disk, so it must not run on a
-/// worker thread.
-fn list(
-    queries: &Queries,
-    top: usize,
-    mut after: Option<DeviceId>,
-) -> Result<Vec<DeviceView>, HubError> {
-    // Ids are spread evenly, so twice its share from each partition usually fills the list in one round.
-    let share = top.min(2 * top / queries.contexts().len() + 16);
-    let mut all = Vec::new();
-    while all.len() < top {
-        let mut found = Vec::new();
-        // The lowest id behind which a partition has not been read.
-        let mut end: Option<DeviceId> = None;
-        for context in queries.contexts() {
-            let page = context.read(|store, partition| {
-                records::list_devices(store, partition, after.as_ref(), share)
-            })?;
-            let last = page.get(share - 1).map(|device| device.id.clone());
-            end = end.into_iter().chain(last).min();
-            found.extend(page.into_iter().map(|identity| (context, identity)));
-        }
-        all.extend(
-            found.into_iter().filter(|(_, view)| end.as_ref().is_none_or(|end| view.id <= *end)),
-        );
-        if end.is_none() {
-            break;
-        }
-        after = end;
-    }
-    all.sort_by(|(_, a), (_, b)| a.id.cmp(&b.id));
-    all.into_iter().take(top).map(|(context, identity)| load_view(context, identity)).collect()
 }
 
 /// The view of a device that has no active actor on this node.

@@ -23,7 +23,7 @@ use crate::partition::Partition;
 use notices::NoticeQueues;
 
 /// Work that a change of a leader may have interrupted is repeated when no leader has changed for this time.
-const QUIET_TIME: Duration = Duration::from_secs(1);
+pub(super) const QUIET_TIME: Duration = Duration::from_secs(1);
 
 /// The state that exists while this node leads the system partition in one term.
 pub(crate) struct SystemScope {

@@ -102,34 +102,34 @@ impl Queue {
         ended
     }
 
-    /// Takes the next batch, if it is due.
-    fn batch(&mut self, now: UnixMs) -> Option<Vec<Item>> {
-        let (max, wait) = match self.kind {
-            NoticeKind::Feedback => (FEEDBACK_BATCH_MAX, FEEDBACK_WAIT.as_millis() as u64),
-            NoticeKind::FileUpload => (1, 0),
-        };
-        let due = self.ready.len() >= max || self.flushed.0.abs_diff(now.0) >= wait;
-        if self.ready.is_empty() || !due || self.held.len() >= LOCKED_MAX {
-            return None;
+    fn batch_size(&self) -> usize {
+        match self.kind {
+            NoticeKind::Feedback => FEEDBACK_BATCH_MAX,
+            NoticeKind::FileUpload => 1,
         }
-        Some(self.ready.drain(..max.min(self.ready.len())).collect())
     }
 
-    /// Locks and returns the next batch of notices for which `is_there` returns `true`.
-    pub(in crate::leader) fn next(
-        &mut self,
-        is_there: impl Fn(&Item) -> bool,
-        lock: LockToken,
-        now: UnixMs,
-    ) -> Option<NoticeBatch> {
-        loop {
-            let mut items = self.batch(now)?;
-            items.retain(&is_there);
-            // Skip empty batches, so that they do not delay the next one.
-            if !items.is_empty() {
-                return Some(self.hold(items, lock, now));
-            }
-        }
+    pub(in crate::leader) fn has_full_batch(&self) -> bool {
+        self.ready.len() >= self.batch_size()
+    }
+
+    /// The notices of the next batch, if it is due.
+    pub(in crate::leader) fn list_due(&self, now: UnixMs) -> impl Iterator<Item = &Item> {
+        let has_waited = self.flushed.0.abs_diff(now.0) >= FEEDBACK_WAIT.as_millis() as u64;
+        let is_due = (self.has_full_batch() || has_waited) && self.held.len() < LOCKED_MAX;
+        self.ready.iter().take(if is_due { self.batch_size() } else { 0 })
+    }
+
+    /// Takes the next batch, if it is due.
+    fn batch(&mut self, now: UnixMs) -> Option<Vec<Item>> {
+        let count = self.list_due(now).count();
+        (count > 0).then(|| self.ready.drain(..count).collect())
+    }
+
+    /// Locks and returns the next batch, if it is due.
+    pub(in crate::leader) fn next(&mut self, lock: LockToken, now: UnixMs) -> Option<NoticeBatch> {
+        let items = self.batch(now)?;
+        Some(self.hold(items, lock, now))
     }
 
     fn hold(&mut self, items: Vec<Item>, lock: LockToken, now: UnixMs) -> NoticeBatch {
@@ -194,26 +194,6 @@ mod tests {
             Some(64),
             "a full batch does not wait"
         );
-    }
-
-    #[test]
-    fn a_batch_without_existing_notices_is_skipped() {
-        let now = UnixMs(1_000_000);
-        let lock = LockToken([1; 16]);
-        let mut feedback = queue(NoticeKind::Feedback, 64 + 64 + 3);
-        let batch = feedback.next(|item| item.sequence == 70, lock, now).unwrap();
-        assert_eq!(batch.notices, [item(70, now.0).notice]);
-        assert_eq!((feedback.held.len(), feedback.ready.len()), (1, 3));
-
-        let mut feedback = queue(NoticeKind::Feedback, 64 + 3);
-        assert_eq!(feedback.next(|_| false, lock, now), None);
-        assert!(feedback.held.is_empty() && feedback.ready.is_empty());
-        feedback.ready.push_back(item(99, now.0));
-        assert!(feedback.next(|_| true, lock, now).is_some(), "no batch was delivered yet");
-
-        let mut files = queue(NoticeKind::FileUpload, 3);
-        let batch = files.next(|item| item.sequence == 2, lock, now).unwrap();
-        assert_eq!(batch.notices, [item(2, now.0).notice]);
     }
 
     #[test]

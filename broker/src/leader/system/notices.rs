@@ -5,33 +5,34 @@
 //! leader, locked notices are therefore delivered again. Completed notices are deleted from their partition before the service gets a response.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
+use ironhub_api::requests::reads::{FindDeletedNotices, ReadNotices};
 use ironhub_api::requests::steps::DropNotices;
 use ironhub_api::views::NoticeBatch;
-use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::ids::PartitionId;
-use ironhub_domain::limits::FEEDBACK_BATCH_MAX;
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::time::UnixMs;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
 use super::notice_queue::{Item, Queue};
 use crate::clock;
 use crate::config::LiveSettings;
 use crate::leader::{HubState, Leader};
-use crate::partition::records;
 
 /// Maximum number of notices that are read from a partition in advance.
 const READ_AHEAD_MAX: usize = 256;
+/// Shortest interval between two reads from other nodes, however many receivers poll.
+const READ_PAUSE: Duration = Duration::from_millis(100);
 
 /// Delivers notices to services; see the module.
 pub struct NoticeQueues {
-    /// The replicas of this node. If one lags, its notices are delivered later.
-    store: Arc<dyn StateStore>,
+    /// For feedback and for file uploads: locked while a batch is taken, with the time at which the leaders were last asked.
+    turns: [tokio::sync::Mutex<Option<Instant>>; 2],
     feedback: Mutex<Queue>,
     file_uploads: Mutex<Queue>,
     settings: LiveSettings,
@@ -49,26 +50,35 @@ impl NoticeQueues {
                 current.file_notifications,
                 partitions,
             )),
-            store: state.shared_store(),
+            turns: Default::default(),
             settings: settings.clone(),
         }
     }
 
-    /// Locks and returns the next batch, or `None` if no batch is due. Reads a small amount of data from the disk.
-    pub fn take(&self, leader: &Leader, kind: NoticeKind, now: UnixMs) -> Option<NoticeBatch> {
+    /// Locks and returns the next batch, or `None` if no batch is due. The notices of a partition without a leader come later.
+    pub async fn take(&self, leader: &Leader, kind: NoticeKind) -> Option<NoticeBatch> {
+        let arrived = Some(Instant::now());
+        let mut last_read = self.turns[usize::from(kind == NoticeKind::FileUpload)].lock().await;
+        self.remove_expired(leader, kind);
+        // Receivers that wait at the same time share one read.
+        if *last_read <= arrived && !self.lock(kind).has_full_batch() {
+            if let Some(last) = last_read.filter(|_| leader.state.links.nodes().len() > 1) {
+                tokio::time::sleep(READ_PAUSE.saturating_sub(last.elapsed())).await;
+            }
+            *last_read = Some(Instant::now());
+            self.read_ahead(leader, kind).await;
+            self.remove_expired(leader, kind);
+        }
+        let now = clock::now();
+        while self.remove_deleted(leader, kind, now).await {}
+        self.lock(kind).next(LockToken(rand::random()), now)
+    }
+
+    fn remove_expired(&self, leader: &Leader, kind: NoticeKind) {
         let mut queue = self.lock(kind);
         let ttl = queue.settings.ttl_seconds.saturating_mul(1000);
         let old_before = UnixMs(clock::cautious_now(ttl).0.saturating_sub(ttl));
-        let mut ended = queue.remove_expired(now, old_before);
-        if queue.ready.len() < FEEDBACK_BATCH_MAX {
-            self.read_ahead(&mut queue);
-            ended.extend(queue.remove_expired(now, old_before));
-        }
-        // The feedback of a device is deleted together with the device.
-        let batch = queue.next(|item| self.is_there(kind, item), LockToken(rand::random()), now);
-        drop(queue);
-        forget(leader, kind, ended);
-        batch
+        forget(leader, kind, queue.remove_expired(clock::now(), old_before));
     }
 
     /// Settles a batch. "Complete" and "reject" delete its notices, "abandon" makes them available again. Returns
@@ -118,36 +128,56 @@ impl NoticeQueues {
         queue
     }
 
-    fn read_ahead(&self, queue: &mut Queue) {
-        for &mut (partition, ref mut next) in &mut queue.cursors {
-            match records::notices(&*self.store, partition, queue.kind, *next, READ_AHEAD_MAX) {
+    async fn read_ahead(&self, leader: &Leader, kind: NoticeKind) {
+        let cursors = self.lock(kind).cursors.clone();
+        let reads = cursors.into_iter().map(|(partition, from)| {
+            leader.try_call(ReadNotices { partition, kind, from, max: READ_AHEAD_MAX })
+        });
+        let replies = join_all(reads).await;
+        let queue = &mut *self.lock(kind);
+        for (&mut (partition, ref mut next), reply) in queue.cursors.iter_mut().zip(replies) {
+            match reply {
                 Ok(found) => {
                     for (sequence, notice) in found {
                         *next = sequence + 1;
                         queue.ready.push_back(Item { partition, sequence, deliveries: 0, notice });
                     }
                 }
-                // The replica is being replaced. A later call reads it.
-                Err(StorageError::NoLeader(_)) => {}
-                Err(error) => tracing::error!(%partition, %error, "failed to read notices"),
+                Err(error @ HubError::Internal(_)) => {
+                    tracing::error!(%partition, %error, "failed to read notices")
+                }
+                // A later call reads them.
+                Err(_) => {}
             }
         }
     }
 
-    fn is_there(&self, kind: NoticeKind, item: &Item) -> bool {
-        match records::notices(&*self.store, item.partition, kind, item.sequence, 1) {
-            Ok(found) => found.first().is_some_and(|(number, _)| *number == item.sequence),
-            Err(_) => true,
-        }
+    /// Removes the notices of the next batch that no longer exist, such as the feedback of a deleted device. Returns whether
+    /// there were any.
+    async fn remove_deleted(&self, leader: &Leader, kind: NoticeKind, now: UnixMs) -> bool {
+        let due = group_by_partition(self.lock(kind).list_due(now));
+        let checks = due.into_iter().map(|(partition, sequences)| async move {
+            let deleted = leader.try_call(FindDeletedNotices { partition, kind, sequences }).await;
+            let Some(deleted) = deleted.ok().filter(|deleted| !deleted.is_empty()) else {
+                return false;
+            };
+            self.lock(kind)
+                .ready
+                .retain(|item| item.partition != partition || !deleted.contains(&item.sequence));
+            true
+        });
+        join_all(checks).await.contains(&true)
     }
 }
 
+fn group_by_partition<'a>(items: impl Iterator<Item = &'a Item>) -> HashMap<PartitionId, Vec<u64>> {
+    let mut sequences: HashMap<PartitionId, Vec<u64>> = HashMap::new();
+    items.for_each(|item| sequences.entry(item.partition).or_default().push(item.sequence));
+    sequences
+}
+
 async fn remove(leader: &Leader, kind: NoticeKind, items: &[Item]) -> Result<(), HubError> {
-    let mut by_partition: HashMap<PartitionId, Vec<u64>> = HashMap::new();
-    for item in items {
-        by_partition.entry(item.partition).or_default().push(item.sequence);
-    }
-    let requests = by_partition.into_iter();
+    let requests = group_by_partition(items.iter()).into_iter();
     let drops = requests
         .map(|(partition, sequences)| leader.call(DropNotices { partition, kind, sequences }));
     try_join_all(drops).await.map(drop)

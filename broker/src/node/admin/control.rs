@@ -1,32 +1,30 @@
 //! Operations of the administrator on the nodes of the hub. Those that change the list of members run on the leader of the system
 //! partition.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_api::replies::backups::{BackupList, NewBackup};
-use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, Removal, ReplicaComparison};
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use ironhub_api::replies::keys::KeyStatus;
 use ironhub_api::replies::status::{Monitoring, StatusHistory};
-use ironhub_cluster::partition::GroupStatus;
 use ironhub_domain::HubError;
 use ironhub_domain::device_log::Selection;
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Span;
 
-use super::{diagnostics, monitor, status};
+use super::{diagnostics, monitor, resize};
 use crate::clock;
-use crate::frontends::http::{ClusterControl, HubKey, KeyStep, LogLevelChange};
+use crate::frontends::http::{ClusterControl, HubKey, KeyStep, LogLevelChange, Resize};
 use crate::node::cluster::Cluster;
 use crate::node::keys::lock_out;
 use crate::node::members::membership::Membership;
-use crate::node::peers::calls::{Report, SetDraining, TransferLeader};
-use crate::node::replicas::comparison::Pace;
-use crate::node::replicas::{comparison, files};
+use crate::node::peers::calls::{CompareReplicas, SetDraining, TransferLeader};
+use crate::node::replicas::files;
+use crate::node::replicas::survey::Survey;
 use crate::node::{backup, internal_error, refuse};
 
 /// Time for the response before the system partition moves to another node.
@@ -44,8 +42,12 @@ impl ClusterControl for Control {
         hex::encode(self.0.members().hub().0)
     }
 
-    fn status(&self) -> ClusterStatus {
-        self.0.current_status()
+    async fn resize(&self, change: Resize) -> Result<Removal, HubError> {
+        resize::apply(&self.0, change).await
+    }
+
+    async fn status(&self) -> ClusterStatus {
+        self.0.current_status().await
     }
 
     async fn drain(&self, node: NodeId, draining: bool, stops: bool) -> Result<(), HubError> {
@@ -208,25 +210,23 @@ async fn prepare_transfer(
     let (membership, _) =
         cluster.members().load().map_err(internal_error)?.ok_or(HubError::Busy)?;
     let reports = cluster.reports(&membership).await;
-    let status = cluster.replicas().partition(partition)?.status();
-    check_successor(&membership, &reports, partition, &status, to)?;
-    let lead = status::find_lead(&reports, partition, &status);
-    Ok(lead.ok_or(HubError::NoLeader { partition })?.0)
+    let survey = Survey::new(&membership, &reports, cluster.replicas().device_partitions());
+    check_successor(&survey, partition, to)?;
+    Ok(survey.partitions[partition.index()].lead().ok_or(HubError::NoLeader { partition })?.0)
 }
 
 /// Refuses a node that cannot take over a partition at once.
 fn check_successor(
-    membership: &Membership,
-    reports: &BTreeMap<NodeId, Report>,
+    survey: &Survey<'_>,
     partition: PartitionId,
-    status: &GroupStatus,
     node: NodeId,
 ) -> Result<(), HubError> {
-    // The voters are unknown if the replica on this node is missing or damaged.
-    if !status.members.voters.is_empty() && status.members.voter_on(node).is_none() {
+    let Survey { membership, reports, partitions, .. } = survey;
+    if !partitions[partition.index()].voters().contains(&node) {
         return refuse(format!("node {node} has no voting replica of partition {partition}"));
     }
-    let is_draining = membership.nodes.get(&node).is_some_and(|node| node.draining);
+    let is_draining =
+        membership.nodes.get(&node).is_some_and(|node| node.draining || node.is_leaving);
     match reports.get(&node) {
         None => return refuse(format!("node {node} does not answer")),
         Some(report) if report.stopping => return refuse(format!("node {node} is stopping")),
@@ -236,7 +236,7 @@ fn check_successor(
         }
         Some(_) => {}
     }
-    let lead = status::find_lead(reports, partition, status);
+    let lead = partitions[partition.index()].lead();
     if lead.is_some_and(|(leader, lead)| leader != node && !lead.successors.contains(&node)) {
         return refuse(format!(
             "node {node} has not caught up with partition {partition} yet; try again later"
@@ -247,17 +247,17 @@ fn check_successor(
 
 async fn verify(cluster: &Cluster, partition: PartitionId) -> Result<ReplicaComparison, HubError> {
     check_partition(cluster, partition)?;
-    let (index, outcome) = comparison::compare(cluster, partition, Pace::Fast).await;
-    let (digests, reason) = match outcome {
-        Ok(digests) if comparison::judge(cluster, partition, &digests).await => (digests, None),
-        Ok(digests) => (digests, Some("the replicas differ".into())),
-        Err(reason) => (BTreeMap::new(), Some(reason)),
-    };
-    Ok(ReplicaComparison {
-        name: partition,
-        index,
-        equal: reason.is_none(),
-        digests,
-        reason: reason.unwrap_or_default(),
+    let status = cluster.current_status().await;
+    // Without a leader, any replica that knows the others can compare them.
+    let voter =
+        status.partitions.get(partition.index()).and_then(|known| known.replicas.first().copied());
+    let node = status.leader_of(partition).or(voter).unwrap_or(cluster.node());
+    Ok(match cluster.call(node, CompareReplicas { partition }).await {
+        Ok(comparison) => comparison.0,
+        Err(why) => ReplicaComparison {
+            name: partition,
+            reason: format!("node {node}: {why}"),
+            ..ReplicaComparison::default()
+        },
     })
 }

@@ -3,13 +3,18 @@
 pub(super) mod control;
 pub(super) mod diagnostics;
 pub(super) mod monitor;
+pub(super) mod moves;
+pub(super) mod overview;
+mod resize;
 pub(super) mod status;
+mod warnings;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_domain::ids::PartitionId;
 
 use super::cluster::Cluster;
 
@@ -22,21 +27,33 @@ const REPAIR_TIME: Duration = Duration::from_secs(4);
 #[derive(Default)]
 pub(crate) struct Admin {
     pub(super) cluster: OnceLock<Arc<Cluster>>,
+    /// The node has started after its removal.
+    was_removed: bool,
     has_caught_up: AtomicBool,
     /// Set by [`announce`](super::tasks::announce).
     pub(super) may_be_ready: Arc<AtomicBool>,
 }
 
 impl Admin {
+    pub(super) fn new(was_removed: bool) -> Self {
+        Self { was_removed, ..Self::default() }
+    }
+
     /// The reasons for which the node is not ready.
     pub(super) fn not_ready(&self) -> Vec<String> {
         let Some(cluster) = self.cluster.get() else {
-            return vec!["the node has not joined its hub yet".into()];
+            let reason = if self.was_removed {
+                "the node was removed from its hub"
+            } else {
+                "the node has not joined its hub yet"
+            };
+            return vec![reason.into()];
         };
         let mut partitions = cluster.replicas().statuses();
-        let known = cluster.status();
-        // Nobody can wait for a partition that has lost its majority.
-        partitions.retain(|(partition, _)| !known.is_lost(*partition));
+        let summary = cluster.overview().summary();
+        partitions.retain(|(partition, _)| {
+            summary.expected.is_empty() || summary.expected.binary_search(partition).is_ok()
+        });
         // Once is enough: a single replica that lags or moves must not take the node out of service.
         if !self.has_caught_up.load(Ordering::Relaxed)
             && partitions.iter().all(|(_, status)| status::has_caught_up(status))
@@ -53,6 +70,9 @@ impl Admin {
             cluster.is_stopping(),
             is_served && cluster.hub().condition.lease.overdue() < patience,
         );
+        reasons.extend(
+            summary.is_cut_off.then(|| "the node cannot reach several other running nodes".into()),
+        );
         reasons
             .extend(cluster.neighbors().peers().ok().and_then(|peers| peers.find_hub_conflict()));
         reasons
@@ -64,7 +84,14 @@ impl Admin {
     }
 
     /// The state of the cluster.
-    pub(super) fn status(&self) -> ClusterStatus {
-        self.cluster.get().map(|cluster| cluster.current_status()).unwrap_or_default()
+    pub(super) async fn status(self: Arc<Self>) -> ClusterStatus {
+        match self.cluster.get() {
+            Some(cluster) => cluster.current_status().await,
+            None => ClusterStatus { removed: self.was_removed, ..ClusterStatus::default() },
+        }
+    }
+
+    pub(super) fn list_leaderless(&self) -> Vec<PartitionId> {
+        self.cluster.get().map(|cluster| cluster.list_leaderless()).unwrap_or_default()
     }
 }

@@ -1,5 +1,5 @@
 //! The hub's own monitoring ([`ironhub_domain::monitor`]). Each node checks its own metrics. It also keeps the history of the
-//! whole hub, so that the loss of a node loses none of it.
+//! whole hub, which the system leader sums up, so that the loss of a node loses none of it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use ironhub_domain::ids::NodeId;
 use ironhub_domain::monitor::{
     FIGURES, Figures, History, Monitor, Problem, Resources, STEP_MS, Samples, Span,
 };
+use ironhub_domain::time::UnixMs;
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -39,6 +40,8 @@ struct Observations {
     last_read: Option<Instant>,
     monitor: Monitor,
     history: History,
+    /// The last point of the history, with its time.
+    newest: Option<(u64, Figures)>,
     /// The last state of each node.
     states: BTreeMap<NodeId, NodeState>,
     /// The changes of these states, the newest first.
@@ -86,41 +89,52 @@ impl NodeMonitor {
         self.observations.lock().history.points(if is_day { Span::Day } else { Span::Hour })
     }
 
-    fn follow_nodes(&self, cluster: &ClusterStatus) {
+    pub(crate) fn newest(&self) -> Option<(u64, Figures)> {
+        self.observations.lock().newest
+    }
+
+    /// Adds figures of the whole hub to the history, unless it has them already.
+    pub(crate) fn add(&self, (time, figures): (u64, Figures)) {
+        let mut observations = self.observations.lock();
+        if observations.newest.replace((time, figures)).is_none_or(|(known, _)| known != time) {
+            observations.history.add(UnixMs(time), figures);
+        }
+    }
+
+    fn follow_nodes(&self, current: BTreeMap<NodeId, NodeState>) {
         let Observations { states, events, .. } = &mut *self.observations.lock();
-        for node in &cluster.nodes {
-            if states.insert(node.id, node.state).is_some_and(|before| before != node.state) {
-                events.push_front(NodeEvent {
-                    time: clock::now(),
-                    node: node.id,
-                    state: node.state,
-                });
+        for (&node, &state) in &current {
+            if states.get(&node).is_some_and(|before| *before != state) {
+                events.push_front(NodeEvent { time: clock::now(), node, state });
                 events.truncate(EVENTS_MAX);
             }
         }
+        *states = current;
     }
 }
 
-/// Adds the figures of all nodes to the history, until the node stops.
+/// Adds the figures of all nodes to the history while this node is the system leader, until the node stops.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let monitor = cluster.monitor();
     loop {
-        // The events show the nodes that are missing.
-        if let Ok(NodeReplies { replies, .. }) =
-            cluster.call_all(ReadMonitor { is_brief: true }).await
-        {
-            monitor.observations.lock().history.add(clock::now(), sum_figures(&replies));
-            monitor.follow_nodes(&cluster.status());
+        if cluster.replicas().leads_system() {
+            // The events show the nodes that are missing.
+            if let Ok(all) = cluster.call_all(ReadMonitor { is_brief: true }).await {
+                monitor.add((clock::now().0, sum_figures(&all.replies)));
+            }
+        } else if !cluster.overview().summary().has_leader {
+            monitor.add((clock::now().0, monitor.report(true).figures));
         }
-        // All nodes ask at the same moment, in the middle of a step, so each reads its metrics only once.
+        monitor.follow_nodes(cluster.node_states());
+        // In the middle of a step, so that each step gets one point.
         let pause = STEP_MS - (clock::now().0 + STEP_MS / 2) % STEP_MS;
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 }
 
 pub(crate) async fn read_status(cluster: &Cluster) -> Result<Monitoring, HubError> {
-    let status = cluster.current_status();
-    cluster.monitor().follow_nodes(&status);
+    let status = cluster.current_status().await;
+    cluster.monitor().follow_nodes(cluster.node_states());
     let NodeReplies { replies, missing } =
         cluster.call_all(ReadMonitor { is_brief: false }).await?;
     let mut changes: Vec<_> =

@@ -4,93 +4,125 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ironhub_api::replies::cluster::{
-    ClusterStatus, NodeState, NodeStatus, PartitionStatus, Readiness,
+    ClusterStatus, MoveCause, MoveState, Moves, NodeState, NodeStatus, PartitionStatus, Readiness,
 };
 use ironhub_cluster::ReplicaId;
-use ironhub_cluster::partition::{GroupStatus, Membership as Replicas};
+use ironhub_cluster::partition::GroupStatus;
+use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::ids::{NodeId, PartitionId};
 
-use crate::node::members::membership::{Membership, NODES_MAX, NodeEntry};
+use super::warnings;
+use crate::node::members::membership::NodeEntry;
 use crate::node::peers::calls::{LeadReport, Report};
+use crate::node::replicas::planner::find_removal_step;
+use crate::node::replicas::survey::{PartitionSurvey, Survey};
+use crate::node::replicas::table::PlacementTable;
 
-/// The state of the hub as its leader knows it: all nodes with their reports, and all partitions.
+/// The state of the hub: all nodes with their reports, and all partitions.
 pub(crate) fn cluster(
     is_ready: bool,
-    membership: &Membership,
-    reports: &BTreeMap<NodeId, Report>,
-    partitions: &[(PartitionId, GroupStatus)],
+    survey: &Survey<'_>,
+    table: &PlacementTable,
+    moves: Moves,
 ) -> ClusterStatus {
-    let nodes = membership.nodes.iter().map(|(id, entry)| {
-        let report = reports.get(id);
-        let is_copying =
-            membership.nodes.len() > 1 && report.is_some_and(|report| report.is_fetching_files);
-        NodeStatus {
-            id: *id,
-            address: host(&entry.address).into(),
-            zone: entry.zone.clone(),
-            host: report.map(|report| report.host.clone()),
-            state: match state(*id, entry, report, membership, partitions) {
-                NodeState::Up if is_copying => NodeState::Joining,
-                state => state,
-            },
-            draining: entry.draining,
-            // 0 is before all turns.
-            stop_turn: match report {
-                Some(report) if report.stopping => Some(0),
-                _ => Some(entry.stop_turn).filter(|turn| *turn > 0),
-            },
-            version: report.map(|report| report.version.clone()),
-            connections: report.map_or(0, |report| report.connections),
-            leaders: partitions
-                .iter()
-                .filter(|(_, status)| status.leadership.leader == Some(*id))
-                .count(),
-            unreachable: report.iter().flat_map(|report| &report.unreachable).copied().collect(),
-            loses_large_packets: report
-                .iter()
-                .flat_map(|report| &report.loses_large_packets)
-                .copied()
-                .collect(),
-            missing_files: report.map_or(0, |report| report.missing_files),
-            lost_files: report.map_or(0, |report| report.lost_files),
-        }
-    });
-    ClusterStatus {
+    let partitions = survey
+        .partitions
+        .iter()
+        .map(|partition| describe_partition(partition, survey.reports, table));
+    let mut status = ClusterStatus {
         hub: if is_ready { Readiness::Ready } else { Readiness::Starting },
-        lowest_version: membership.lowest_version,
-        nodes: nodes.collect::<Vec<_>>(),
-        partitions: partitions.iter().map(|status| describe_partition(status, reports)).collect(),
-    }
+        lowest_version: survey.membership.lowest_version,
+        partitions: partitions.collect(),
+        moves,
+        ..ClusterStatus::default()
+    };
+    status.nodes = survey
+        .membership
+        .nodes
+        .iter()
+        .map(|(id, entry)| describe_node(*id, entry, survey, table, &status))
+        .collect();
+    status.warnings = warnings::list(&status);
+    status
 }
 
-fn state(
+fn describe_node(
     id: NodeId,
     entry: &NodeEntry,
-    report: Option<&Report>,
-    membership: &Membership,
-    partitions: &[(PartitionId, GroupStatus)],
-) -> NodeState {
-    let Some(report) = report else { return NodeState::Down };
-    let reported: BTreeSet<u64> = report.replicas.iter().map(|own| own.replica).collect();
-    let has_all_places = partitions.iter().all(|(_, status)| {
-        // The leader does not know the replicas of a partition if its own one has stopped.
-        status.members.voters.is_empty()
-            || has_replica(id, &reported, &status.members.voters)
-            || membership.nodes.len() < NODES_MAX
-                && has_replica(id, &reported, &status.members.learners)
+    survey: &Survey<'_>,
+    table: &PlacementTable,
+    hub: &ClusterStatus,
+) -> NodeStatus {
+    let held = hub.partitions[1..].iter().filter(|partition| partition.replicas.contains(&id));
+    let removal = entry.is_leaving.then(|| {
+        if survey.membership.is_closing(id) {
+            return "it is closing its connections".into();
+        }
+        find_removal_step(survey, table, id)
+            .unwrap_or_else(|| "it waits for running uploads".into())
     });
-    if entry.draining || report.stopping {
-        NodeState::Draining
-    } else if has_all_places {
-        NodeState::Up
-    } else {
-        NodeState::Joining
+    let down = NodeStatus {
+        id,
+        address: host(&entry.address).into(),
+        zone: entry.zone.clone(),
+        draining: entry.draining,
+        stop_turn: Some(entry.stop_turn).filter(|turn| *turn > 0),
+        leaders: hub.partitions.iter().filter(|partition| partition.leader == Some(id)).count(),
+        replicas: held.clone().count(),
+        bytes: held.map(|partition| partition.bytes).sum(),
+        replaced: entry.is_replaced,
+        removal,
+        ..NodeStatus::default()
+    };
+    let Some(report) = survey.reports.get(&id) else { return down };
+    let fetching_files = survey.membership.nodes.len() > 1 && report.is_fetching_files;
+    NodeStatus {
+        host: Some(report.host.clone()),
+        state: if entry.is_leaving {
+            NodeState::Leaving
+        } else if entry.draining || report.stopping {
+            NodeState::Draining
+        } else if fetching_files || entry.is_replaced || !has_share(id, survey, hub) {
+            NodeState::Joining
+        } else {
+            NodeState::Up
+        },
+        // 0 is before all turns.
+        stop_turn: if report.stopping { Some(0) } else { down.stop_turn },
+        version: Some(report.version.clone()),
+        connections: report.connections,
+        room_bytes: survey.room(id).unwrap_or(0),
+        unreachable: report.unreachable.iter().copied().collect(),
+        loses_large_packets: report.loses_large_packets.iter().copied().collect(),
+        fetching_files: fetching_files
+            || survey.membership.nodes.len() > REPLICAS && report.file_layout != survey.file_layout,
+        missing_files: report.missing_files,
+        lost_files: report.lost_files,
+        ..down
     }
 }
 
-/// Whether the node reports one of these replicas.
-fn has_replica(node: NodeId, reported: &BTreeSet<u64>, replicas: &[ReplicaId]) -> bool {
-    replicas.iter().any(|replica| replica.node() == node && reported.contains(&replica.0))
+/// Whether a node has all replicas that it should have, apart from those that it takes over from a leaving or lost node.
+fn has_share(node: NodeId, survey: &Survey<'_>, hub: &ClusterStatus) -> bool {
+    let mut incoming = hub
+        .moves
+        .replicas
+        .iter()
+        .filter(|planned| planned.to == Some(node) && planned.state != MoveState::Blocked);
+    let has_all = survey.partitions.iter().zip(&hub.partitions).all(|(partition, status)| {
+        let must_vote = status.wanted.len() >= REPLICAS && status.wanted.contains(&node);
+        // Only a leader lists the learners.
+        let is_unknown = partition.newest().is_none() || !must_vote && partition.lead().is_none();
+        is_unknown || !is_expected(status, node) || partition.has_member_on(node, !must_vote)
+    });
+    has_all
+        && incoming.all(|planned| matches!(planned.cause, MoveCause::Repair | MoveCause::Removal))
+}
+
+/// Whether a partition counts on a replica on this node. It does not while the replica moves there or away.
+pub(super) fn is_expected(partition: &PartitionStatus, node: NodeId) -> bool {
+    let is_placed = partition.replicas.contains(&node) || partition.replicas.len() < REPLICAS;
+    partition.name == PartitionId::System || partition.wanted.contains(&node) && is_placed
 }
 
 fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<NodeId> {
@@ -98,57 +130,43 @@ fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<NodeId> {
 }
 
 /// The report of this node about a partition, if it leads it.
-pub(crate) fn report_lead(partition: PartitionId, status: &GroupStatus) -> Option<LeadReport> {
+pub(crate) fn report_lead(status: &GroupStatus, bytes: impl FnOnce() -> u64) -> Option<LeadReport> {
     let behind = status.lag.iter().filter(|(_, lag)| lag.is_none_or(|lag| lag > LAG_MAX));
     let behind = behind.map(|(replica, _)| *replica).chain(status.unsettled.iter().copied());
     let successors = status.lag.iter().filter(|(replica, lag)| {
         status.members.voters.contains(replica) && lag.is_some_and(|lag| lag <= LEADER_LAG_MAX)
     });
     status.leadership.leading.then(|| LeadReport {
-        partition,
-        term: status.leadership.term,
+        bytes: bytes(),
         successors: successors.map(|(replica, _)| replica.node()).collect(),
         behind: node_ids(&behind.collect::<Vec<_>>()).into_iter().collect(),
         is_changing: !status.members.outgoing.is_empty() || !status.unsettled.is_empty(),
     })
 }
 
-/// The node that leads a partition, with its report. `status` is that of the replica on this node.
-pub(crate) fn find_lead<'r>(
-    reports: &'r BTreeMap<NodeId, Report>,
-    partition: PartitionId,
-    status: &GroupStatus,
-) -> Option<(NodeId, &'r LeadReport)> {
-    let leads =
-        reports.iter().filter_map(|(node, report)| Some((*node, report.find_lead(partition)?)));
-    let leads = leads.filter(|(_, lead)| lead.term >= status.leadership.term);
-    leads.max_by_key(|(_, lead)| lead.term)
-}
-
 fn describe_partition(
-    (partition, status): &(PartitionId, GroupStatus),
+    partition: &PartitionSurvey<'_>,
     reports: &BTreeMap<NodeId, Report>,
+    table: &PlacementTable,
 ) -> PartitionStatus {
-    let Replicas { voters, learners, outgoing } = &*status.members;
-    let own = report_lead(*partition, status);
-    let lead = find_lead(reports, *partition, status);
-    let leader = lead.map(|(node, _)| node).or(status.leadership.leader);
-    let lead = own.as_ref().or(lead.map(|(_, lead)| lead));
-    let failed = reports.iter().filter(|(_, report)| {
-        report.find_replica(*partition).is_some_and(|replica| replica.failed)
-    });
+    let name = partition.id;
+    let lead = partition.lead().map(|(_, lead)| lead);
+    let failed = partition.replicas.iter().filter(|(_, replica)| replica.failed);
+    let wanted = BTreeSet::from_iter(table.wanted(name).iter().copied());
     PartitionStatus {
-        name: *partition,
-        id: partition.index(),
-        event_partition: partition.number().map(|number| number.to_string()),
-        leader,
-        replicas: node_ids(voters),
-        learners: node_ids(learners),
+        name,
+        id: name.index(),
+        event_partition: name.number().map(|number| number.to_string()),
+        leader: partition.leader(),
+        replicas: partition.voters(),
+        learners: partition.learners(),
+        wanted: if wanted.is_empty() { partition.voters() } else { wanted },
+        bytes: lead.map_or(0, |lead| lead.bytes),
         behind: lead.iter().flat_map(|lead| &lead.behind).copied().collect(),
-        changing: !outgoing.is_empty() || lead.is_some_and(|lead| is_changing(lead, reports)),
+        changing: lead.is_some_and(|lead| is_changing(lead, reports)),
         failed: failed.map(|(node, _)| *node).collect(),
-        term: lead.map_or(status.leadership.term, |lead| lead.term),
-        applied_index: status.applied,
+        term: partition.newest().map_or(0, |newest| newest.term),
+        applied_index: partition.newest().map_or(0, |newest| newest.applied),
     }
 }
 
@@ -166,7 +184,9 @@ pub(crate) fn update_leaders(
     for (known, (partition, status)) in cluster.partitions.iter_mut().zip(partitions) {
         let leader = status.leadership.leader;
         // A replica without a vote notices the end of a leader only when there is a new one.
-        let is_newer = leader.is_none() && status.replica.is_some() && status.failure.is_none()
+        let is_newer = leader.is_none()
+            && has_vote(status)
+            && status.replica.is_some_and(|replica| known.wanted.contains(&replica.node()))
             || known.term < status.leadership.term;
         if known.name == *partition && known.leader != leader && is_newer {
             known.leader = leader;
@@ -202,15 +222,17 @@ pub(crate) fn has_caught_up(status: &GroupStatus) -> bool {
     status.leadership.leader.is_some() && !status.fetching && status.applied >= status.committed
 }
 
+/// Whether the replica on this node runs, and votes as far as it knows.
+pub(crate) fn has_vote(status: &GroupStatus) -> bool {
+    status.replica.is_some_and(|replica| status.members.voters.contains(&replica))
+}
+
 /// Whether at most one replica of this node has not caught up, and has no vote: it is damaged, or replaces a damaged one. Replicas
 /// with a vote must catch up, because the other nodes may be restarted next.
 fn misses_one_replica(partitions: &[(PartitionId, GroupStatus)]) -> bool {
     let mut missing =
         partitions.iter().map(|(_, status)| status).filter(|status| !has_caught_up(status));
-    let has_vote = missing.next().is_some_and(|status| {
-        status.replica.is_some_and(|replica| status.members.voters.contains(&replica))
-    });
-    !has_vote && missing.next().is_none()
+    !missing.next().is_some_and(has_vote) && missing.next().is_none()
 }
 
 /// Entries that a new leader may lack. It gets them within a moment, in which the partition accepts no writes.
@@ -240,7 +262,12 @@ pub(crate) fn not_ready(
     let system = partitions.first().map(|(_, status)| status);
     if let Some(failure) = system.and_then(|status| status.failure.as_deref()) {
         reasons.push(format!("partition system has stopped on this node: {failure}"));
-    } else if !has_contact && system.is_none_or(|status| status.leadership.leader.is_none()) {
+    } else if !has_contact
+        && system.is_none_or(|status| {
+            status.leadership.leader.is_none()
+                || is_served && status.members.voters.len() > 1 && !has_vote(status)
+        })
+    {
         reasons.push(
             "no contact with a majority of the nodes: partition system has no leader".to_owned(),
         );
@@ -256,7 +283,7 @@ pub(crate) fn not_ready(
 
 #[cfg(test)]
 mod tests {
-    use ironhub_cluster::partition::Leadership;
+    use ironhub_cluster::partition::{Leadership, Membership as Replicas};
 
     use super::*;
 
@@ -300,7 +327,7 @@ mod tests {
             status.leadership.leading = true;
             status.members = Replicas { voters: vec![second, third], ..Replicas::default() }.into();
             assert_eq!(
-                report_lead(PartitionId::System, &status).unwrap().successors,
+                report_lead(&status, || 0).unwrap().successors,
                 Vec::from_iter(successors.iter().copied().map(NodeId)),
                 "{lag:?}"
             );
@@ -312,12 +339,9 @@ mod tests {
         let mut status = led_by(Some(1));
         status.leadership.leading = true;
         status.unsettled = vec![ReplicaId::first(NodeId(3))];
-        for (running, is_changing) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
+        for (running, expected) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
             let reports = running.iter().map(|node| (NodeId(*node), Report::default())).collect();
-            assert_eq!(
-                describe_partition(&(PartitionId::Device(0), status.clone()), &reports).changing,
-                is_changing
-            );
+            assert_eq!(is_changing(&report_lead(&status, || 0).unwrap(), &reports), expected);
         }
     }
 

@@ -22,6 +22,7 @@ use crate::node::cluster::Cluster;
 use crate::node::keys::shared_files::NODE_SECRETS;
 use crate::node::members::membership;
 use crate::node::members::membership::Membership;
+use crate::node::replicas::table;
 use crate::partition::backup;
 
 /// Typical size of the records of a device with a small twin.
@@ -38,10 +39,13 @@ pub(super) struct Export {
 }
 
 impl Export {
-    pub(super) fn new(cluster: Arc<Cluster>, created: UnixMs) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        cluster: Arc<Cluster>,
+        view: Box<dyn StateView>,
+        created: UnixMs,
+    ) -> anyhow::Result<Self> {
         let (membership, _) = cluster.members().load()?.context("the list of nodes is missing")?;
         cluster.keep_files_for_backup(Some(created.0));
-        let view = cluster.replicas().store().view()?;
         Ok(Self { cluster, view, membership, created })
     }
 
@@ -78,14 +82,15 @@ fn write_rows(
     output: &mut Output,
 ) -> anyhow::Result<()> {
     let secrets = NODE_SECRETS.map(|name| backup::document_key(DocumentKind::SharedFile, name));
-    let nodes = backup::document_key(DocumentKind::Cluster, membership::DOCUMENT);
+    let nodes = [membership::DOCUMENT, table::DOCUMENT]
+        .map(|id| backup::document_key(DocumentKind::Cluster, id));
     let mut rows = Vec::new();
     let mut bytes = 0;
     for partition in PartitionId::all(partitions) {
         let (from, to) = backup::key_range(partition);
         let mut sent = Ok(());
         view.scan(area, &from, &to, &mut |key, value| {
-            if key != nodes && secrets.iter().all(|secret| key != secret) {
+            if nodes.iter().chain(&secrets).all(|omitted| key != omitted) {
                 rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
                 bytes += key.len() + value.len();
             }
@@ -112,6 +117,9 @@ fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
 fn write_files(cluster: &Cluster, view: &dyn StateView, output: &mut Output) -> anyhow::Result<()> {
     let mut batch = FileBatch { cluster, output, parts: Vec::new(), bytes: 0 };
     for partition in PartitionId::devices(cluster.replicas().device_partitions()) {
+        if !backup::has_blobs(view, partition)? {
+            continue;
+        }
         for shard in 0..=u8::MAX {
             for (id, file) in backup::read_files(view, partition, shard)? {
                 batch.add(id, file)?;

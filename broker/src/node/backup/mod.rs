@@ -1,6 +1,6 @@
 //! Backups of a running hub, and new data directories from them (docs/operations/backup.md).
 //!
-//! The node that leads takes one view of its state store, which contains all partitions at the same moment. A thread
+//! The node that leads takes a view of its state store, and of other nodes for the partitions that it lacks (`views.rs`). A thread
 //! (`export.rs`) turns this view and the files that it names into a stream of entries (`format.rs`). A client pulls
 //! the stream part by part (`sessions.rs`). Meanwhile no node deletes a file.
 
@@ -8,6 +8,7 @@ mod export;
 pub mod format;
 pub mod restore;
 mod sessions;
+mod views;
 
 use std::sync::Arc;
 
@@ -22,13 +23,18 @@ use crate::clock;
 use crate::hub::guard;
 use export::Export;
 pub(super) use sessions::RunningBackups;
+use views::HubView;
+pub(super) use views::OpenViews;
 
 /// Starts a backup with everything that was acknowledged before this call. Its id is the time of its start.
 pub(super) async fn begin(cluster: &Arc<Cluster>) -> Result<NewBackup, HubError> {
     let created = clock::now();
     cluster.keys().share(&cluster.replicas().system()?).await.map_err(internal_error)?;
     cluster.replicas().system()?.read_barrier().await?;
-    let export = Export::new(cluster.clone(), created).map_err(internal_error)?;
+    let _starting = cluster.backups().announce(created.0);
+    cluster.keep_files_for_backup(Some(created.0));
+    let view = HubView::open(cluster, cluster.backups().runtime()).await?;
+    let export = Export::new(cluster.clone(), Box::new(view), created).map_err(internal_error)?;
     let id = cluster.backups().start(created.0, move |output| export.write(output))?;
     let config = cluster.config();
     Ok(NewBackup {

@@ -33,6 +33,7 @@ use crate::node::keys::shared_files::SharedFiles;
 use crate::node::keys::{secrets, shared_files};
 use crate::node::members::identity::{NODE_FILE, NodeFile};
 use crate::node::members::membership::{Membership, store_membership};
+use crate::node::members::removal;
 use crate::node::process::{data_dir, storage};
 use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
 
@@ -41,7 +42,7 @@ const RESTORED: &str = "restored";
 /// A directory with one of these contains a hub.
 const DATA: [&str; 5] = [NODE_FILE, "log", "state", "events", "blobs"];
 /// Entries of a data directory that are neither [`DATA`] nor shared files.
-const TEMPORARY: [&str; 2] = ["transfers", "listeners.json"];
+const TEMPORARY: [&str; 3] = ["transfers", "listeners.json", removal::MARK];
 /// Interval between checks whether the state store has flushed enough.
 const FLUSH_CHECK: Duration = Duration::from_millis(5);
 
@@ -59,6 +60,7 @@ pub(in crate::node) fn check_complete(dir: &Path) -> anyhow::Result<()> {
 /// A restore in progress. If it is dropped, the data directory remains as it was.
 pub struct Restore {
     header: Header,
+    has_events: bool,
     log: Arc<dyn LogStore>,
     store: Arc<dyn StateStore>,
     /// Declared after the stores, so that it is deleted after they are closed.
@@ -110,12 +112,18 @@ impl Restore {
         remove_dir(&staging.new)?;
         fs::create_dir(&staging.new)?;
         let (log, store) = storage::open(&staging.new)?;
-        Ok(Self { header: header.clone(), log, store, staging })
+        Ok(Self { header: header.clone(), has_events: true, log, store, staging })
+    }
+
+    /// Leaves all event logs empty. Call it before the first entry.
+    pub fn omit_events(&mut self) {
+        self.has_events = false;
     }
 
     pub fn apply(&mut self, entry: BackupEntry) -> anyhow::Result<()> {
         match entry {
             BackupEntry::Records { rows } => self.write_rows(Area::Records, rows)?,
+            BackupEntry::Events { .. } if !self.has_events => {}
             BackupEntry::Events { rows } => self.write_rows(Area::Events, rows)?,
             BackupEntry::Files { parts } => {
                 for part in parts {
@@ -148,6 +156,9 @@ impl Restore {
     pub async fn finish(self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
         let new = &self.staging.new;
         let partitions = self.header.partitions;
+        if !self.has_events {
+            self.write(&backup::empty_event_logs(&*self.store.view()?, partitions)?)?;
+        }
         backup::skip_lost_numbers(
             &*self.store.view()?,
             partitions,
@@ -222,7 +233,7 @@ impl Staging {
 }
 
 /// The entries of a directory that a hub would use. Others, such as a configuration file, are left alone.
-fn find_own_entries(dir: &Path) -> impl Iterator<Item = &'static str> {
+pub(in crate::node) fn find_own_entries(dir: &Path) -> impl Iterator<Item = &'static str> {
     let names = DATA.into_iter().chain(TEMPORARY).chain(shared_files::names());
     names.filter(|name| dir.join(name).exists())
 }
@@ -231,7 +242,7 @@ fn has_hub(dir: &Path) -> bool {
     DATA.iter().any(|name| dir.join(name).exists())
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+pub(in crate::node) fn remove(path: &Path) -> io::Result<()> {
     if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
 }
 

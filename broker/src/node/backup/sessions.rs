@@ -3,7 +3,7 @@
 //! Each one has a thread that stays one entry ahead of its reader, so a backup of any size needs a few megabytes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -59,13 +59,31 @@ struct Cursor {
 #[derive(Clone)]
 pub(in crate::node) struct RunningBackups {
     sessions: Arc<Mutex<BTreeMap<u64, RunningBackup>>>,
+    /// The id of a backup that is still opening its views.
+    starting: Arc<Mutex<Weak<u64>>>,
     runtime: Handle,
 }
 
 impl RunningBackups {
     /// Must be called on the runtime of the node, because the runtimes of the hub end when another node leads.
     pub(in crate::node) fn new() -> Self {
-        Self { sessions: Arc::default(), runtime: Handle::current() }
+        Self { sessions: Arc::default(), starting: Arc::default(), runtime: Handle::current() }
+    }
+
+    /// Makes a backup the [newest](Self::newest) one until the result is dropped.
+    pub(super) fn announce(&self, id: u64) -> Arc<u64> {
+        let id = Arc::new(id);
+        *self.starting.lock() = Arc::downgrade(&id);
+        id
+    }
+
+    /// The backup for which all nodes keep their released files.
+    pub(in crate::node) fn newest(&self) -> Option<u64> {
+        self.ids().pop().max(self.starting.lock().upgrade().as_deref().copied())
+    }
+
+    pub(super) fn runtime(&self) -> Handle {
+        self.runtime.clone()
     }
 
     /// Runs `write` in a new thread. Returns the id of the session: `id`, or the next free one.

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use ironhub_api::replies::cluster::PartitionStatus;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::NodeId;
 use tokio::time::{Instant, sleep};
@@ -26,9 +27,17 @@ pub(crate) async fn run(cluster: &Cluster, keep: &[NodeId]) -> Result<Vec<NodeId
             return refuse(format!("node {node} does not answer; start it, or do not keep it"));
         }
     }
+    let partitions = cluster.overview().latest().partitions.clone();
     let mut lost = Vec::new();
     let fencing = cluster.members().change::<HubError>(|membership| {
         lost = list_lost(membership, keep, cluster.node())?;
+        for PartitionStatus { name, replicas, .. } in &partitions {
+            if 2 * replicas.iter().filter(|node| lost.contains(node)).count() > replicas.len() {
+                return refuse(format!(
+                    "partition {name} would lose its majority; keep more nodes, or recover it first"
+                ));
+            }
+        }
         lost.iter().for_each(|node| membership.fence(*node));
         Ok(!lost.is_empty())
     });

@@ -7,14 +7,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use ironhub_cluster::partition::HubId;
+use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::auth::connection_host;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
-use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, find_hub};
+use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, Purpose, find_hub};
 use ironhub_peer::{Member, Members};
 use serde::{Deserialize, Serialize};
 
-use super::membership::{Membership, NODES_MAX, hub_id};
+use super::membership::{Membership, hub_id};
+use super::removal;
 use crate::client::atomic_file::write_with_mode;
 use crate::config::{ClusterConfig, Config};
 use crate::node::keys::shared_files;
@@ -22,10 +24,11 @@ use crate::node::keys::shared_files::{JOIN_TOKEN, OLD_JOIN_TOKEN};
 
 pub(crate) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
-const FORMAT: u32 = 5;
+const FORMAT: u32 = 6;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that one lost or damaged file does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct NodeFile {
     format: u32,
     pub(crate) node_id: NodeId,
@@ -59,16 +62,20 @@ impl NodeFile {
         has_authority: bool,
     ) -> anyhow::Result<Self> {
         let dir = &config.data_dir;
+        if removal::is_marked(dir) {
+            return Self::wait_for_return(config, listener).await;
+        }
         let known = Self::read(config)?;
         let step = first_step(known.as_ref(), has_log, has_authority, &config.cluster);
         let mut node = match (step, known, listener) {
             (FirstStep::Continue, Some(node), _) => node,
-            (FirstStep::Search, known, Some(listener)) => match Self::find(config, listener).await?
-            {
-                Some(node) => node,
-                None if known.is_some() => return Err(missing_data(dir)),
-                None => Self::founder(config)?,
-            },
+            (FirstStep::Search, known, Some(listener)) => {
+                match Self::find(config, listener, Purpose::Join).await? {
+                    Some(node) => node,
+                    None if known.is_some() => return Err(missing_data(dir)),
+                    None => Self::founder(config)?,
+                }
+            }
             (FirstStep::Lost, ..) => return Err(missing_data(dir)),
             (FirstStep::Ambiguous, ..) => anyhow::bail!(
                 "{} does not belong to a hub. To join one, also after the loss of a disk, add --join with the address of another \
@@ -83,6 +90,30 @@ impl NodeFile {
         }
         node.write(dir)?;
         Ok(node)
+    }
+
+    /// A removed node keeps running, because systemd or Kubernetes would start it again.
+    async fn wait_for_return(
+        config: &Config,
+        listener: Option<&std::net::TcpListener>,
+    ) -> anyhow::Result<Self> {
+        tracing::info!(
+            "this node was removed from its hub, and has deleted its data; it can be stopped"
+        );
+        if let Some(listener) = listener {
+            match Self::find(config, listener, Purpose::Return).await {
+                Ok(Some(node)) => {
+                    node.write(&config.data_dir)?;
+                    return removal::unmark(&config.data_dir).map(|()| node);
+                }
+                Ok(None) => {}
+                Err(error) => tracing::info!(
+                    reason = format!("{error:#}"),
+                    "this node cannot return by itself"
+                ),
+            }
+        }
+        std::future::pending().await
     }
 
     /// Returns nothing if the file and its copy are missing.
@@ -104,10 +135,14 @@ impl NodeFile {
         }
         let mut damage = None;
         for path in Self::paths(dir) {
-            let bytes = read_if_exists(&path)?;
-            if bytes.is_empty() {
-                continue;
-            }
+            let bytes = match read_if_exists(&path) {
+                Ok(bytes) if bytes.is_empty() => continue,
+                Ok(bytes) => bytes,
+                Err(error) => {
+                    damage.get_or_insert(error);
+                    continue;
+                }
+            };
             let problem = match serde_json::from_slice(&bytes) {
                 Ok(Header { format: FORMAT }) => match serde_json::from_slice(&bytes) {
                     Ok(node) => return Ok(Some((path, node))),
@@ -134,9 +169,9 @@ impl NodeFile {
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
         let text = serde_json::to_string_pretty(self)?;
         for path in Self::paths(dir) {
-            let stored = read_if_exists(&path)?;
+            let stored = read_if_exists(&path).unwrap_or_default();
             if stored != text.as_bytes() {
-                if !stored.is_empty() && serde_json::from_slice::<Self>(&stored).is_err() {
+                if path.exists() && serde_json::from_slice::<Self>(&stored).is_err() {
                     tracing::warn!(path = %path.display(), "replacing a damaged file; check the disk");
                 }
                 write_with_mode(&path, text.as_bytes(), 0o644)?;
@@ -147,11 +182,21 @@ impl NodeFile {
 
     /// Takes over the members, unless the list is older than the known one: after a crash, the state lags behind the log.
     pub(crate) fn remember(&mut self, dir: &Path, membership: &Membership) -> anyhow::Result<()> {
-        let members = entries(&membership.members());
-        if membership.next_serial < self.next_serial || members == self.members {
+        self.remember_list(dir, &membership.members(), membership.next_serial)
+    }
+
+    /// Like [`Self::remember`], for a list from another node.
+    pub(crate) fn remember_list(
+        &mut self,
+        dir: &Path,
+        members: &Members,
+        next_serial: u32,
+    ) -> anyhow::Result<()> {
+        let members = entries(members);
+        if next_serial < self.next_serial || members == self.members {
             return Ok(());
         }
-        (self.members, self.next_serial) = (members, membership.next_serial);
+        (self.members, self.next_serial) = (members, next_serial);
         self.write(dir)
     }
 
@@ -182,6 +227,7 @@ impl NodeFile {
     async fn find(
         config: &Config,
         listener: &std::net::TcpListener,
+        purpose: Purpose,
     ) -> anyhow::Result<Option<Self>> {
         let cluster = &config.cluster;
         let token = cluster.join_token_file.as_ref().context(
@@ -196,6 +242,7 @@ impl NodeFile {
                 join: cluster.join.clone(),
                 token: read_token(token)?,
                 program: env!("CARGO_PKG_VERSION").into(),
+                purpose,
             },
             listener,
         )
@@ -317,7 +364,7 @@ impl NodeFile {
 
     /// Whether this may be the only node with a vote, which needs no contact to others in order to lead.
     pub(crate) fn has_one_voter(&self) -> bool {
-        (1..NODES_MAX).contains(&self.members.len())
+        (1..REPLICAS).contains(&self.members.len())
     }
 
     /// The members that were known last.
@@ -372,7 +419,7 @@ fn read_if_exists(path: &Path) -> anyhow::Result<Vec<u8>> {
     }
 }
 
-fn read_token(path: &Path) -> anyhow::Result<JoinToken> {
+pub(super) fn read_token(path: &Path) -> anyhow::Result<JoinToken> {
     let text = fs::read_to_string(path)
         .with_context(|| format!("cluster.join_token_file: {}", path.display()))?;
     JoinToken::new(text.trim())
@@ -443,7 +490,7 @@ mod tests {
         let old = Membership::of_founder(NodeId(1), "old:7400".into(), String::new());
         let mut new = old.clone();
         new.serial();
-        new.announce(NodeId(1), "new:7400", "");
+        new.announce(NodeId(1), "new:7400", "", "");
         let text = r#"{"format":3,"node_id":1,"partitions":4}"#;
         let mut node: NodeFile = serde_json::from_str(text).unwrap();
         assert!(node.is_creating());
@@ -472,7 +519,10 @@ mod tests {
             bytes[place] ^= 0x80;
             bytes
         };
-        let damages = (0..intact.len()).map(flip).chain([intact[..intact.len() / 2].to_vec()]);
+        let damages = (0..intact.len()).map(flip).chain([
+            String::from_utf8_lossy(&intact).replace("\"hub\"", "\"huc\"").into(),
+            intact[..intact.len() / 2].to_vec(),
+        ]);
         for damaged in damages {
             for path in &paths {
                 fs::write(path, &damaged).unwrap();

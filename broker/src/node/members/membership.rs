@@ -5,29 +5,32 @@ use std::collections::BTreeMap;
 use anyhow::Context;
 use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::partition::HubId;
+use ironhub_cluster::placement::{NodeRole, REPLICAS};
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
+use ironhub_domain::blob::file::{FileLayout, FileNode};
 use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
-use ironhub_peer::join::{JoinRequest, Refusal};
+use ironhub_peer::join::{JoinRequest, Purpose, Refusal};
 use ironhub_peer::{Member, Members};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::partition::{Partition, records};
 
-/// Maximum number of nodes. Each node has a replica of every partition, so more nodes would not store more.
-pub(crate) const NODES_MAX: usize = 3;
+/// Maximum number of nodes. Their list is one document, and each node has connections to all others.
+const NODES_MAX: usize = 256;
 
 /// More serial numbers than the lost nodes of a hub can have assigned without the node that continues.
 const SERIALS_LOST_MAX: u32 = 10_000;
 
 /// Time for which a leader stays where an operator has moved it.
 const PIN_MS: u64 = 30_000;
-/// Id of the only document of its kind.
+/// Id of the document.
 pub(crate) const DOCUMENT: &str = "cluster";
 
 /// The list of nodes.
@@ -46,6 +49,20 @@ pub(crate) struct Membership {
     pub(crate) pins: BTreeMap<PartitionId, (NodeId, u64)>,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     pub(crate) latest_backup: u64,
+    /// The last node that was removed with each id.
+    pub(crate) removed: BTreeMap<NodeId, RemovedNode>,
+    /// The hub has had three nodes, so each write needs two of them.
+    pub(crate) is_replicated: bool,
+    /// The operator has cancelled all moves except repairs.
+    pub(crate) are_moves_paused: bool,
+}
+
+/// A node that the hub no longer needs. It is still in the list of nodes while it closes its connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RemovedNode {
+    incarnation: u32,
+    /// The operator wants its id again, so its process may join as a new node.
+    pub(crate) may_return: bool,
 }
 
 mod clock_json {
@@ -69,6 +86,12 @@ pub(crate) struct NodeEntry {
     pub(crate) address: String,
     /// Its failure domain; may be empty.
     pub(crate) zone: String,
+    /// The machine on which it runs; may be empty.
+    pub(crate) host: String,
+    /// The operator removes it.
+    pub(crate) is_leaving: bool,
+    /// It was down for so long that its data is rebuilt on other nodes.
+    pub(crate) is_replaced: bool,
     /// Serial number that the node got when it joined with an empty disk.
     pub(crate) incarnation: u32,
     /// Random number of the process that joined, so that a repeated application gets the same answer.
@@ -77,6 +100,16 @@ pub(crate) struct NodeEntry {
     pub(crate) draining: bool,
     /// Serial number of the node's request to stop, or 0. Nodes stop in this order.
     pub(crate) stop_turn: u32,
+}
+
+impl NodeEntry {
+    pub(crate) fn role(&self) -> NodeRole {
+        match (self.is_replaced, self.is_leaving) {
+            (true, _) => NodeRole::Lost,
+            (false, true) => NodeRole::Leaving,
+            (false, false) => NodeRole::Active,
+        }
+    }
 }
 
 impl Membership {
@@ -90,6 +123,9 @@ impl Membership {
             lowest_version: COMMANDS_VERSION.into(),
             pins: BTreeMap::new(),
             latest_backup: 0,
+            removed: BTreeMap::new(),
+            is_replicated: false,
+            are_moves_paused: false,
         }
     }
 
@@ -100,6 +136,23 @@ impl Membership {
         let instance = hex::encode(request.instance);
         match self.nodes.get(&node) {
             Some(known) if known.instance == instance => return Ok(false),
+            _ if request.purpose == Purpose::Return
+                && !self.removed.get(&node).is_some_and(|removed| removed.may_return) =>
+            {
+                return Err(Refusal::Retry(format!(
+                    "node {node} was removed; to add it again, run `ironhub cluster resize N` with an N that includes all nodes, or start it with an empty data directory"
+                )));
+            }
+            Some(_) if self.is_closing(node) => {
+                return Err(Refusal::Retry(format!("the removal of node {node} is ending")));
+            }
+            Some(known)
+                if request.purpose == Purpose::Return && known.address != request.address =>
+            {
+                return Err(Refusal::Retry(format!(
+                    "node {node} was removed, and another machine has its id"
+                )));
+            }
             Some(known) if is_up => {
                 return Err(Refusal::Denied(format!(
                     "node {node} is running at {}; choose another --node-id",
@@ -120,9 +173,47 @@ impl Membership {
             instance,
             draining: false,
             stop_turn: 0,
+            ..self.nodes.remove(&node).unwrap_or_default()
         };
         self.nodes.insert(node, entry);
+        self.is_replicated |= self.nodes.len() >= REPLICAS;
         Ok(true)
+    }
+
+    /// Tells a node to close its connections and to delete its data. This cannot be undone.
+    pub(crate) fn dismiss(&mut self, node: NodeId) {
+        if let Some(entry) = self.nodes.get(&node).filter(|_| !self.is_closing(node)) {
+            self.removed
+                .insert(node, RemovedNode { incarnation: entry.incarnation, may_return: false });
+        }
+    }
+
+    /// Makes the other nodes refuse a node from now on.
+    pub(crate) fn remove(&mut self, node: NodeId) {
+        self.dismiss(node);
+        self.nodes.remove(&node);
+        // Makes this list newer than those with the node.
+        self.serial();
+    }
+
+    pub(crate) fn is_removed(&self, node: NodeId, incarnation: u64) -> bool {
+        self.removed.get(&node).is_some_and(|removed| incarnation <= removed.incarnation.into())
+    }
+
+    /// Whether a node is still in the list after [`Self::dismiss`].
+    pub(crate) fn is_closing(&self, node: NodeId) -> bool {
+        self.nodes.get(&node).is_some_and(|entry| self.is_removed(node, entry.incarnation.into()))
+    }
+
+    pub(crate) fn file_layout(&self) -> FileLayout {
+        let nodes = self.nodes.iter().map(|(id, entry)| FileNode {
+            id: *id,
+            zone: entry.zone.clone(),
+            host: entry.host.clone(),
+            is_retired: entry.role() != NodeRole::Active,
+            is_lost: entry.is_replaced,
+        });
+        FileLayout { nodes: nodes.collect(), is_replicated: self.is_replicated }
     }
 
     /// Makes the other nodes refuse the certificate of this one, and forget its address. It must join again with an empty disk.
@@ -135,14 +226,19 @@ impl Membership {
         }
     }
 
-    /// Takes over the address and the zone with which a node started. Returns whether the document changed.
-    pub(crate) fn announce(&mut self, node: NodeId, address: &str, zone: &str) -> bool {
+    /// Takes over the address, the zone and the host with which a node started. Returns whether the document changed.
+    pub(crate) fn announce(&mut self, node: NodeId, address: &str, zone: &str, host: &str) -> bool {
         let Some(entry) = self.nodes.get_mut(&node) else { return false };
         // The node must get its share of the leaders again.
         let had_pins = !std::mem::take(&mut self.pins).is_empty();
-        let changed = entry.address != address || entry.zone != zone || entry.draining || had_pins;
+        let changed = entry.address != address
+            || entry.zone != zone
+            || entry.host != host
+            || entry.draining
+            || had_pins;
         entry.address = address.to_owned();
         entry.zone = zone.to_owned();
+        entry.host = host.to_owned();
         // A restart ends the draining.
         entry.draining = false;
         entry.stop_turn = 0;
@@ -213,12 +309,20 @@ pub(crate) fn hub_id(text: &str) -> Option<HubId> {
 pub(crate) fn stored_membership(
     store: &dyn StateStore,
 ) -> anyhow::Result<Option<(Membership, String)>> {
-    let Some(document) = records::document(store, DocumentKind::Cluster, DOCUMENT)? else {
+    load_document(store, DOCUMENT)
+}
+
+/// A document about the cluster, with its ETag.
+pub(crate) fn load_document<T: DeserializeOwned>(
+    store: &dyn StateStore,
+    id: &str,
+) -> anyhow::Result<Option<(T, String)>> {
+    let Some(document) = records::document(store, DocumentKind::Cluster, id)? else {
         return Ok(None);
     };
-    let membership = serde_json::from_slice(&document.body)
-        .context("the list of members in the system partition is damaged")?;
-    Ok(Some((membership, document.etag)))
+    let content = serde_json::from_slice(&document.body)
+        .with_context(|| format!("the document {id:?} in the system partition is damaged"))?;
+    Ok(Some((content, document.etag)))
 }
 
 /// Stores a list of members that was read with this ETag.
@@ -227,10 +331,20 @@ pub(crate) async fn store_membership(
     membership: &Membership,
     etag: Option<String>,
 ) -> Result<(), HubError> {
+    store_document(system, DOCUMENT, membership, etag).await
+}
+
+/// Stores a document about the cluster that was read with this ETag.
+pub(crate) async fn store_document(
+    system: &Partition,
+    id: &str,
+    content: &(impl Serialize + Sync),
+    etag: Option<String>,
+) -> Result<(), HubError> {
     let body =
-        serde_json::to_vec(membership).map_err(|error| HubError::Internal(error.to_string()))?;
+        serde_json::to_vec(content).map_err(|error| HubError::Internal(error.to_string()))?;
     let document = Document {
-        id: DOCUMENT.into(),
+        id: id.into(),
         etag: format!("{:016x}", rand::random::<u64>()),
         body: body.into(),
         label: String::new(),
@@ -254,6 +368,7 @@ mod tests {
             zone: "a".into(),
             instance: [instance; 16],
             program: String::new(),
+            purpose: Purpose::Join,
         }
     }
 
@@ -270,7 +385,28 @@ mod tests {
         assert_eq!(hub.admit(&request(1, 7), false), Ok(true), "the founder lost its disk");
         assert_eq!(incarnation(&hub, 1), 4);
         assert_eq!(hub.admit(&request(3, 8), false), Ok(true));
-        assert!(matches!(hub.admit(&request(4, 9), false), Err(Refusal::Denied(_))));
+        assert_eq!(hub.admit(&request(4, 9), false), Ok(true));
+    }
+
+    #[test]
+    fn a_removed_node_returns_only_as_a_new_one_and_only_if_it_is_wanted() {
+        let mut hub = Membership::of_founder(NodeId(1), "a:1".into(), String::new());
+        hub.admit(&request(2, 5), false).unwrap();
+        hub.remove(NodeId(2));
+        let returning = JoinRequest { purpose: Purpose::Return, ..request(2, 6) };
+        assert!(matches!(hub.admit(&returning, false), Err(Refusal::Retry(_))));
+        assert_eq!(
+            hub.clone().admit(&request(2, 7), false),
+            Ok(true),
+            "the operator has emptied its disk"
+        );
+        hub.removed.get_mut(&NodeId(2)).unwrap().may_return = true;
+        assert_eq!(hub.admit(&returning, false), Ok(true));
+        assert!(
+            hub.is_removed(NodeId(2), 1)
+                && !hub.members().contains(NodeId(2), 1)
+                && !hub.is_closing(NodeId(2))
+        );
     }
 
     #[test]
@@ -305,15 +441,15 @@ mod tests {
     #[test]
     fn a_restart_announces_its_address_and_ends_draining() {
         let mut hub = Membership::of_founder(NodeId(1), "a:1".into(), String::new());
-        assert!(!hub.announce(NodeId(1), "a:1", ""));
-        assert!(hub.announce(NodeId(1), "b:1", "z"));
+        assert!(!hub.announce(NodeId(1), "a:1", "", ""));
+        assert!(hub.announce(NodeId(1), "b:1", "z", ""));
         hub.nodes.get_mut(&NodeId(1)).unwrap().draining = true;
-        assert!(hub.announce(NodeId(1), "b:1", "z"));
+        assert!(hub.announce(NodeId(1), "b:1", "z", ""));
         assert!(!hub.nodes[&NodeId(1)].draining);
         assert_eq!(hub.drain(NodeId(1), true, true), Some(true));
-        assert!(hub.announce(NodeId(1), "b:1", "z"));
+        assert!(hub.announce(NodeId(1), "b:1", "z", ""));
         assert_eq!((hub.nodes[&NodeId(1)].draining, hub.nodes[&NodeId(1)].stop_turn), (false, 0));
-        assert!(!hub.announce(NodeId(2), "c:1", ""), "not a member");
+        assert!(!hub.announce(NodeId(2), "c:1", "", ""), "not a member");
         let text = serde_json::to_vec(&hub).unwrap();
         assert_eq!(serde_json::from_slice::<Membership>(&text).unwrap(), hub);
         assert_eq!(hub.members().nodes[&NodeId(1)].address, "b:1");

@@ -3,6 +3,7 @@
 pub(super) mod identity;
 pub(super) mod membership;
 pub(super) mod recover;
+pub(super) mod removal;
 pub(super) mod timekeeping;
 
 use std::path::PathBuf;
@@ -93,6 +94,21 @@ impl MemberList {
         let mut node_file = self.node_file.lock();
         node_file.remember(&self.data_dir, membership)?;
         Ok(node_file.members())
+    }
+
+    /// Takes over a newer list from another node. Returns the newest members.
+    pub(super) fn remember_list(
+        &self,
+        members: &Members,
+        next_serial: u32,
+    ) -> anyhow::Result<Members> {
+        let mut node_file = self.node_file.lock();
+        node_file.remember_list(&self.data_dir, members, next_serial)?;
+        Ok(node_file.members())
+    }
+
+    pub(super) fn incarnation(&self) -> u64 {
+        self.node_file.lock().incarnation.into()
     }
 
     /// Stores a list of members that was read with this ETag.

@@ -10,6 +10,7 @@ use anyhow::Context;
 use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
+use ironhub_cluster::placement::REPLICAS;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
 use ironhub_domain::partition::Stream;
@@ -51,6 +52,12 @@ pub async fn recover(
         copies.membership()?.0.nodes.into_keys().filter(|node| *node != id).collect();
     anyhow::ensure!(!others.is_empty(), "the hub has no other nodes; start this one");
     let mut found = copies.open(false, is_whole_hub).await?;
+    let lacking = found.iter().filter(|copy| copy.index == 0).count();
+    anyhow::ensure!(
+        !is_whole_hub || others.len() < REPLICAS || lacking == 0,
+        "this node has no copy of {lacking} partitions, so it cannot continue alone. Recover each partition that has lost its \
+         majority on a node that has a copy, with --partition, or restore a backup"
+    );
     if carry_out {
         // Nothing has changed yet, so the other nodes can still be repaired.
         if let Some(failure) = found[0].failure.as_ref().filter(|_| is_whole_hub) {
@@ -125,6 +132,11 @@ impl Copies {
             membership.skip_serials();
             if is_whole_hub {
                 membership.nodes.retain(|node, _| *node == id);
+                membership
+                    .nodes
+                    .values_mut()
+                    .for_each(|entry| (entry.is_leaving, entry.is_replaced) = (false, false));
+                membership.is_replicated = false;
             }
             let system = Partition::new(node.partition(PartitionId::System.group()));
             let stored = store_membership(&system, &membership, Some(etag)).await;

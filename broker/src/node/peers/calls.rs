@@ -1,11 +1,12 @@
 //! The messages of the calls between nodes, which also work while no hub runs. `handler.rs` connects each with its reply.
 //! [`ironhub_api::wire`] explains which changes are compatible with other versions.
 
+use bytes::Bytes;
 use ironhub_api::replies::Json;
-use ironhub_api::replies::cluster::ClusterStatus;
-use ironhub_cluster::ReplicaId;
 use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::monitor::Figures;
 
+use crate::node::admin::overview::Summary;
 use crate::node::replicas::comparison::Pace;
 
 /// Defines structs together with their encoding.
@@ -68,11 +69,12 @@ messages! {
         18 has_hub: bool,
         /// It is draining, or its disk is slow or full.
         19 is_reluctant: bool,
-        /// The nodes that it has reached for a while, and those that it has not.
-        20 reachable: Vec<NodeId>,
+        /// The nodes that it has not reached for a while.
         21 unreachable: Vec<NodeId>,
-        /// The partitions that it leads, in ascending order.
-        22 leads: Vec<LeadReport>,
+        /// The nodes to which its connection has just opened or broken.
+        24 unsteady: Vec<NodeId>,
+        /// The fingerprint of the layout for which `missing_files` is complete.
+        25 file_layout: u64,
         /// Its clock of blob leases.
         23 lease_clock: Option<u64>,
         /// The nodes that it cannot reach because the network loses large packets.
@@ -81,14 +83,14 @@ messages! {
 
     /// The condition of a partition, from its leader.
     LeadReport {
-        1 partition: PartitionId,
-        2 term: u64,
         /// The nodes that could take over at once.
         3 successors: Vec<NodeId>,
         /// The nodes whose replicas lag or do not answer.
         4 behind: Vec<NodeId>,
         /// The replicas are being changed.
         5 is_changing: bool,
+        /// The estimated size of a replica.
+        6 bytes: u64,
     }
 
     /// The condition of one replica.
@@ -103,18 +105,32 @@ messages! {
         5 partly_damaged: bool,
         /// It is new, and never had any data.
         6 empty: bool,
-        /// It has no complete state yet.
-        7 fetching: bool,
-        /// It has all records of some moment.
-        8 is_complete: bool,
+        9 term: u64,
+        10 applied: u64,
+        /// The leader that it knows.
+        11 leader: Option<NodeId>,
+        /// The ids of the members that it knows. Only a leader lists the learners.
+        12 voters: Vec<u64>,
+        13 learners: Vec<u64>,
+        /// Set if it leads.
+        14 lead: Option<LeadReport>,
+        /// The bytes that it has fetched, if it is being moved to its node.
+        15 fetched_bytes: u64,
     }
 
-    /// Asks the leader for the state of the cluster, as `GET /cluster` shows it.
+    /// Asks the system leader for the state of the cluster, as `GET /cluster` shows it.
+    GetCluster {}
+
+    /// Asks the system leader for the state that each node needs all the time. Its size does not depend on that of the hub.
     GetStatus {}
 
     /// The leader's answer to [`GetStatus`].
     LeaderStatus {
-        1 cluster: Json<ClusterStatus>,
+        6 summary: Json<Summary>,
+        /// The latest clock of blob leases of all nodes.
+        7 lease_clock: Option<u64>,
+        /// The newest figures of the hub, with their time.
+        8 figures: Json<Option<(u64, Figures)>>,
         /// The hub's clock in milliseconds since 1970.
         2 time: u64,
         /// The id of the newest running backup, which may need the files of deleted blobs.
@@ -137,6 +153,7 @@ messages! {
         1 address: String,
         /// Its failure domain.
         2 zone: String,
+        3 host: String,
     }
 
     /// Tells a node which replicas to create and to delete.
@@ -145,6 +162,31 @@ messages! {
         1 create: Vec<(PartitionId, u64)>,
         /// Partitions and ids of replicas that are no longer needed.
         2 destroy: Vec<(PartitionId, u64)>,
+    }
+
+    /// Tells a node the wanted replicas of the partitions that it leads, as far as they differ from the present ones.
+    Reconcile {
+        /// The version of the table that they come from.
+        1 version: u64,
+        2 partitions: Vec<WantedReplicas>,
+    }
+
+    /// The input for one step of a partition towards its wanted replicas.
+    WantedReplicas {
+        1 partition: PartitionId,
+        /// The term in which its leader has reported.
+        2 term: u64,
+        3 voters: Vec<NodeId>,
+        4 standby: Vec<NodeId>,
+        /// The running nodes that have a replica, had one, or should have one.
+        5 replicas: Vec<(NodeId, Option<ReplicaReport>)>,
+        /// The node that takes over if the replica of the leader has to move.
+        6 successor: Option<NodeId>,
+    }
+
+    /// Tells the leader of a partition to compare its replicas.
+    CompareReplicas {
+        1 partition: PartitionId,
     }
 
     /// Tells a node to hand its leaderships over and to take no new ones, or ends that.
@@ -169,6 +211,28 @@ messages! {
     VerifyFiles {
         1 first: u8,
         2 last: u8,
+    }
+
+    /// Tells a node to keep its state for a backup, when its replicas of these partitions have applied these log indexes.
+    OpenView {
+        /// A random number that identifies the view.
+        1 view: u64,
+        2 indexes: Vec<(PartitionId, u64)>,
+    }
+
+    /// Asks a node for the first rows of `from..to` in a view. Each read keeps the view open for a while.
+    ReadView {
+        1 view: u64,
+        2 of_events: bool,
+        3 from: Bytes,
+        4 to: Bytes,
+    }
+
+    /// The reply to [`ReadView`].
+    ViewRows {
+        1 rows: Vec<(Bytes, Bytes)>,
+        /// The key at which to continue.
+        2 next: Option<Bytes>,
     }
 
     /// Asks a node for the newest entries of its device log: all problems, unless a field selects others.
@@ -205,20 +269,5 @@ impl Report {
     pub(crate) fn find_replica(&self, partition: PartitionId) -> Option<&ReplicaReport> {
         let found = self.replicas.binary_search_by_key(&partition, |replica| replica.partition);
         self.replicas.get(found.ok()?)
-    }
-
-    pub(crate) fn find_lead(&self, partition: PartitionId) -> Option<&LeadReport> {
-        let found = self.leads.binary_search_by_key(&partition, |lead| lead.partition);
-        self.leads.get(found.ok()?)
-    }
-}
-
-impl ChangeReplicas {
-    pub(crate) fn create(&mut self, partition: PartitionId, replica: ReplicaId) {
-        self.create.push((partition, replica.0));
-    }
-
-    pub(crate) fn destroy(&mut self, partition: PartitionId, replica: ReplicaId) {
-        self.destroy.push((partition, replica.0));
     }
 }

@@ -5,12 +5,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_api::replies::Json;
+use ironhub_api::replies::cluster::{ClusterStatus, ReplicaComparison};
 use ironhub_api::replies::diagnostics::{LogEntry, NodeLogLevel};
 use ironhub_api::wire::{self, Member};
+use ironhub_cluster::partition::HubId;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::NodeId;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Figures;
-use ironhub_peer::join::{Grant, JoinRequest, Refusal};
+use ironhub_peer::join::{Grant, JoinRequest, Purpose, Refusal};
 use ironhub_peer::{Handler, IncomingStream};
 
 use super::calls::*;
@@ -21,6 +23,7 @@ use crate::node::admin::monitor::MonitorReport;
 use crate::node::cluster::Cluster;
 use crate::node::keys::shared_files::SharedFiles;
 use crate::node::replicas::files::FILE_METHOD;
+use crate::node::replicas::{comparison, placement};
 
 /// A question to a node. [`Cluster::call`] sends it.
 pub(crate) trait NodeCall: Member + Clone + Send + Sync {
@@ -68,9 +71,12 @@ macro_rules! calls {
 
 calls! { |cluster, from, call|
     GetReport("report", 1) -> Report = Ok(cluster.report());
-    GetStatus("status", 1) -> LeaderStatus = Ok(cluster.leader_status());
+    GetStatus("status", 1) -> LeaderStatus = cluster.leader_status(from);
+    GetCluster("cluster", 1) -> Json<ClusterStatus> = Ok(Json(ClusterStatus::clone(&*cluster.overview().of_leader()?)));
+    Reconcile("reconcile", 1) -> Vec<(PartitionId, u64)> = placement::take_step(cluster, &call).map_err(|error| format!("{error:#}"));
+    CompareReplicas("compare", 12 * 3600) -> Json<ReplicaComparison> = Ok(Json(comparison::verify(cluster, call.partition).await));
     Announce("announce", 5) -> () = {
-        let change = cluster.members().change(|hub| Ok(hub.announce(from, &call.address, &call.zone)));
+        let change = cluster.members().change(|hub| Ok(hub.announce(from, &call.address, &call.zone, &call.host)));
         change.await.map(drop).map_err(|error: HubError| error.to_string())
     };
     ChangeReplicas("change-replicas", 1) -> () = cluster.replicas().change_replicas(&call);
@@ -85,6 +91,8 @@ calls! { |cluster, from, call|
     };
     VerifyFiles("verify-files", 3600) -> Verification =
         cluster.files().verify(call.first..=call.last).await.map_err(|error| error.to_string());
+    OpenView("open-view", 10) -> () = cluster.views().open(cluster, call).await.map_err(|error| error.to_string());
+    ReadView("read-view", 20) -> ViewRows = cluster.views().read(call).await;
     ReadDeviceLog("device-log", 1) -> Json<Vec<LogEntry>> =
         Ok(Json(diagnostics::read_own_log(cluster.node(), &call)));
     ChangeLogLevel("log-level", 1) -> Json<NodeLogLevel> =
@@ -114,6 +122,9 @@ impl Handler for Cluster {
 }
 
 async fn admit_to_hub(cluster: &Cluster, request: &JoinRequest) -> Result<Grant, AdmitError> {
+    if let Purpose::Inquiry(hub, incarnation) = request.purpose {
+        return answer_inquiry(cluster, hub, request.node, incarnation).await;
+    }
     let is_up = cluster.report_of(request.node).await.is_some();
     let admission = cluster.members().change::<AdmitError>(|membership| {
         if cluster.members().is_closed() {
@@ -137,6 +148,32 @@ async fn admit_to_hub(cluster: &Cluster, request: &JoinRequest) -> Result<Grant,
         hostname: settings.hostname,
         members: membership.members(),
         secrets: files.encode().map_err(|error| Refusal::Retry(format!("{error:#}")))?,
+    })
+}
+
+/// `Denied` makes the node delete its data, so it needs the record of its removal.
+async fn answer_inquiry(
+    cluster: &Cluster,
+    hub: HubId,
+    node: NodeId,
+    incarnation: u64,
+) -> Result<Grant, AdmitError> {
+    let membership = cluster.members().change::<AdmitError>(|_| Ok(false)).await?;
+    let members = membership.members();
+    let is_this_hub = hub == cluster.members().hub();
+    if is_this_hub && membership.is_removed(node, incarnation) {
+        return Err(Refusal::Denied(format!("node {node} was removed")).into());
+    } else if !is_this_hub || !members.contains(node, incarnation) {
+        return Err(Refusal::Retry(format!("this node {node} is no member")).into());
+    }
+    let partitions = cluster.replicas().device_partitions();
+    Ok(Grant {
+        hub,
+        incarnation: membership.next_serial.into(),
+        partitions,
+        hostname: String::new(),
+        members,
+        secrets: Default::default(),
     })
 }
 

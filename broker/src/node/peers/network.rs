@@ -47,8 +47,8 @@ impl Neighbors {
         self.others.store(Arc::new(others.collect()));
     }
 
-    /// The other nodes that have been connected for a while, or not. Call it in each round.
-    pub(crate) fn list_steady(&self, is_connected: bool) -> Vec<NodeId> {
+    /// The other nodes that have been connected for a while, or not. With `None`, the rest. Call it in each round.
+    pub(crate) fn list_steady(&self, is_connected: Option<bool>) -> Vec<NodeId> {
         let mut connections = self.connections.lock();
         let mut others = Vec::clone(&self.others());
         others.retain(|node| {
@@ -57,7 +57,7 @@ impl Neighbors {
             if known.0 != now.0 {
                 *known = now;
             }
-            known.0 == is_connected && known.1.elapsed() >= STEADY_TIME
+            (known.1.elapsed() >= STEADY_TIME).then_some(known.0) == is_connected
         });
         others
     }

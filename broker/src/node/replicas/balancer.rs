@@ -4,14 +4,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
 use ironhub_domain::ids::{NodeId, PartitionId};
 
+use super::survey::Survey;
+use super::table::PlacementTable;
 use crate::links::ask_all;
-use crate::node::admin::status;
 use crate::node::cluster::Cluster;
-use crate::node::members::membership::Membership;
 use crate::node::peers::calls::{GetReport, Report, TransferLeader};
 use crate::{clock, metrics};
 
@@ -43,23 +42,28 @@ impl Balancer {
     pub(crate) async fn step(
         &mut self,
         cluster: &Cluster,
-        membership: &Membership,
-        reports: &BTreeMap<NodeId, Report>,
-        partitions: &[(PartitionId, GroupStatus)],
+        survey: &Survey<'_>,
+        table: &PlacementTable,
     ) {
+        let Survey { membership, reports, partitions, .. } = survey;
+        self.0.retain(|node, _| membership.nodes.contains_key(node));
         let now = Instant::now();
         let nodes = membership.nodes.iter().filter_map(|(node, entry)| {
             let history = self.0.entry(*node).or_default();
-            history.observe(*node, reports.get(node), entry.draining, partitions.len(), now)
+            history.observe(*node, reports.get(node), entry.draining || entry.is_leaving, now)
         });
         let nodes: Vec<NodeCondition> = nodes.collect();
-        let leads = partitions.iter().filter_map(|(partition, status)| {
-            let (leader, lead) = status::find_lead(reports, *partition, status)?;
+        let leads = partitions.iter().filter_map(|partition| {
+            let (leader, lead) = partition.lead()?;
+            let id = partition.id;
+            let mut successors = list_intact(&lead.successors, id, reports);
+            // A replica that is moving away would hand the partition back.
+            successors.retain(|node| table.wanted(id).contains(node));
             Some(Lead {
-                group: partition.group(),
+                group: id.group(),
                 leader,
-                successors: list_intact(&lead.successors, *partition, reports),
-                pin: membership.find_pin(*partition, clock::now()),
+                successors,
+                pin: membership.find_pin(id, clock::now()),
             })
         });
         let leads: Vec<Lead> = leads.collect();
@@ -104,7 +108,6 @@ impl History {
         node: NodeId,
         report: Option<&Report>,
         is_draining: bool,
-        partitions: usize,
         now: Instant,
     ) -> Option<NodeCondition> {
         let is_willing =
@@ -123,16 +126,11 @@ impl History {
         self.idle_since = (is_willing && !can_lead).then(|| self.idle_since.unwrap_or(now));
         let report =
             report.filter(|_| self.idle_since.is_none_or(|since| now - since >= START_TIME))?;
-        let intact = report
-            .replicas
-            .iter()
-            .filter(|replica| !replica.failed && !replica.empty && replica.is_complete);
         Some(NodeCondition {
             node,
             can_lead,
             is_steady: self.steady_at <= Some(now),
-            has_all_replicas: intact.count() == partitions,
-            reachable: report.reachable.clone(),
+            unsteady: report.unsteady.clone(),
             unreachable: report.unreachable.clone(),
         })
     }
@@ -145,7 +143,7 @@ pub(crate) async fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
     if !was_bridge && !cluster.replicas().statuses().iter().any(|(_, status)| status.reluctant) {
         return false;
     }
-    let reachable = cluster.neighbors().list_steady(true);
+    let reachable = cluster.neighbors().list_steady(Some(true));
     let reports = ask_all(reachable.clone(), |node| cluster.call(node, GetReport {})).await;
     let mut missed = reports.replies.values().flat_map(|report| &report.unreachable);
     let is_bridge = missed.any(|node| reachable.contains(node));
@@ -178,11 +176,11 @@ mod tests {
         {
             assert!(
                 history
-                    .observe(NodeId(1), trouble, false, 0, now)
+                    .observe(NodeId(1), trouble, false, now)
                     .is_none_or(|condition| !condition.can_lead)
             );
             let mut is_steady =
-                |at| history.observe(NodeId(1), Some(&fit), false, 0, at).unwrap().is_steady;
+                |at| history.observe(NodeId(1), Some(&fit), false, at).unwrap().is_steady;
             assert!(!is_steady(now + wait / 2));
             now += wait;
             assert!(is_steady(now));
@@ -193,7 +191,7 @@ mod tests {
     fn a_node_keeps_its_leaders_while_its_hub_starts() {
         let mut history = History::default();
         let now = Instant::now();
-        let mut observe = |at| history.observe(NodeId(1), Some(&Report::default()), false, 0, at);
+        let mut observe = |at| history.observe(NodeId(1), Some(&Report::default()), false, at);
         assert_eq!(observe(now), None);
         assert!(!observe(now + START_TIME).unwrap().can_lead);
     }

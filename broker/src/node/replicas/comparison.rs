@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_api::replies::MissingNode;
+use ironhub_api::replies::cluster::ReplicaComparison;
+use ironhub_cluster::ReplicaId;
+use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::links::{NodeReplies, ask_all};
@@ -12,8 +15,8 @@ use crate::metrics;
 use crate::node::cluster::Cluster;
 use crate::node::peers::calls::{GetDigest, ReportDamage};
 
-/// Interval between two comparisons, of one partition each. A hub of 32 partitions has compared all of them after 33 hours.
-const INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// Interval between two comparisons, of one partition each. Three nodes with 32 partitions have compared all of them after 33 hours.
+const INTERVAL: Duration = Duration::from_secs(3 * 60 * 60);
 /// Attempts to find a log index at which all replicas can be compared.
 const ATTEMPTS: u32 = 16;
 /// The first attempts use an index that exists, because a future one never comes if the writes end.
@@ -35,15 +38,17 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     // Not always the same partitions on a node that is often restarted.
     let count = cluster.replicas().device_partitions();
     let first = rand::random_range(0..=count) as usize;
-    for partition in PartitionId::all(count).cycle().skip(first) {
-        tokio::time::sleep(INTERVAL).await;
-        let is_led = cluster
-            .replicas()
-            .partition(partition)
-            .is_ok_and(|partition| partition.status().leadership.leading);
-        if !is_led {
+    let mut partitions = PartitionId::all(count).cycle().skip(first);
+    loop {
+        // The only node of a hub leads three times as many.
+        tokio::time::sleep(if cluster.members().has_one_voter() { INTERVAL / 3 } else { INTERVAL })
+            .await;
+        let is_led = |id: &PartitionId| {
+            cluster.replicas().partition(*id).is_ok_and(|partition| partition.has_lead())
+        };
+        let Some(partition) = partitions.by_ref().take(count as usize + 1).find(is_led) else {
             continue;
-        }
+        };
         match compare(&cluster, partition, Pace::Slow).await.1 {
             Ok(digests) => {
                 judge(&cluster, partition, &digests).await;
@@ -53,8 +58,19 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
 }
 
+/// Compares the replicas of a partition for the operator.
+pub(crate) async fn verify(cluster: &Cluster, partition: PartitionId) -> ReplicaComparison {
+    let (index, outcome) = compare(cluster, partition, Pace::Fast).await;
+    let (digests, reason) = match outcome {
+        Ok(digests) if judge(cluster, partition, &digests).await => (digests, String::new()),
+        Ok(digests) => (digests, "the replicas differ".into()),
+        Err(reason) => (BTreeMap::new(), reason),
+    };
+    ReplicaComparison { name: partition, index, equal: reason.is_empty(), digests, reason }
+}
+
 /// Returns whether all replicas are equal. Otherwise reports them, and has those replaced that differ from a majority.
-pub(crate) async fn judge(
+async fn judge(
     cluster: &Cluster,
     partition: PartitionId,
     digests: &BTreeMap<NodeId, String>,
@@ -86,7 +102,7 @@ fn find_wrong_nodes(digests: &BTreeMap<NodeId, String>) -> Vec<NodeId> {
 }
 
 /// The digests of all replicas at the same log index, by node.
-pub(crate) async fn compare(
+async fn compare(
     cluster: &Cluster,
     partition: PartitionId,
     pace: Pace,
@@ -95,7 +111,25 @@ pub(crate) async fn compare(
         Ok(partition) => partition.status(),
         Err(error) => return (0, Err(error.to_string())),
     };
-    let nodes: Vec<NodeId> = status.members.replicas().map(|replica| replica.node()).collect();
+    let members = &status.members;
+    if members.voters.is_empty() {
+        return (
+            0,
+            Err(format!("node {} has no working replica of this partition", cluster.node())),
+        );
+    }
+    // Beside three voters, a learner may be the target of a move, or the copy of the system partition on a lost node.
+    let is_current = |replica| {
+        status
+            .lag
+            .iter()
+            .any(|(id, lag)| *id == replica && lag.is_some_and(|lag| lag < status.applied))
+    };
+    let is_required = |replica: &ReplicaId| {
+        members.voters.len() < REPLICAS || members.voters.contains(replica) || is_current(*replica)
+    };
+    let nodes: Vec<NodeId> =
+        members.replicas().filter(is_required).map(|replica| replica.node()).collect();
     let mut index = status.applied;
     for attempt in 0..ATTEMPTS {
         let ask = |node| cluster.call(node, GetDigest { partition, index, pace });

@@ -27,7 +27,15 @@ pub(crate) async fn run(partitions: Vec<Partition>) {
         // The only node of a hub elects itself at each start, which is no news.
         if leaders != known && partitions.iter().any(Partition::has_peers) {
             for (leader, changed) in group_changes(&known, &leaders) {
-                let changed = Vec::from_iter(changed.iter().map(|index| partitions[*index].id()));
+                // A replica that has moved away knows no leader either.
+                let changed = changed
+                    .iter()
+                    .map(|index| &partitions[*index])
+                    .filter(|partition| partition.status().replica.is_some());
+                let changed = Vec::from_iter(changed.map(Partition::id));
+                if changed.is_empty() {
+                    continue;
+                }
                 let leader = leader.map_or("none".to_owned(), |node| node.to_string());
                 tracing::info!(%leader, partitions = %format_ranges(&changed), "leadership changed");
             }

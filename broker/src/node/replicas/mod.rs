@@ -6,19 +6,25 @@ pub(super) mod digest;
 pub(super) mod files;
 pub(super) mod leader_log;
 pub(super) mod placement;
+pub(super) mod planner;
+pub(super) mod survey;
+pub(super) mod table;
 
 use std::sync::{Arc, OnceLock};
 
 use ironhub_cluster::ReplicaId;
 use ironhub_cluster::log::LogStore;
-use ironhub_cluster::partition::{GroupStatus, Node, NodeConfig, Transport};
+use ironhub_cluster::partition::{GroupStatus, IncomingMoves, Node, NodeConfig, Transport};
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
 
 use super::peers::calls::{ChangeReplicas, GetDigest, ReportDamage, TransferLeader};
-use crate::partition::{Partition, PartitionMachine, Watermarks};
+use crate::partition::{Partition, PartitionMachine, Watermarks, records};
 use digest::digest_at;
+
+/// Typical size of the records of a device, with their keys and a small twin.
+const DEVICE_BYTES: u64 = 500;
 
 /// The Raft engine of this node, and the state that it has applied.
 pub(crate) struct Replicas {
@@ -93,19 +99,25 @@ impl Replicas {
         self.partition(PartitionId::System)
     }
 
-    /// Whether another node has a vote in every partition, and can lead.
+    /// Whether another node has a vote in the system partition, and in each partition in which this one has.
     pub(super) fn has_successor(&self) -> bool {
-        let Ok(system) = self.system().map(|system| system.status()) else { return false };
-        let mut others = system.members.voters.iter().map(|voter| voter.node());
-        others.any(|node| node != self.node && self.has_all_votes(node))
+        let statuses = self.statuses();
+        !statuses.is_empty()
+            && statuses.iter().all(|(partition, status)| match &status.members.voters[..] {
+                [] => *partition != PartitionId::System,
+                voters => voters.iter().any(|voter| voter.node() != self.node),
+            })
     }
 
-    /// Whether a node has a vote in every partition. Ignores partitions whose voters are unknown because their replica here is
-    /// missing or damaged.
-    fn has_all_votes(&self, node: NodeId) -> bool {
-        self.statuses().iter().all(|(_, status)| {
-            status.members.voters.is_empty() || status.members.voter_on(node).is_some()
-        })
+    /// The replicas that move to this node. `None` until the engine runs.
+    pub(super) fn moves(&self) -> Option<&IncomingMoves> {
+        self.engine.get().map(|engine| engine.moves())
+    }
+
+    /// The size of the replica on this node: exact for its events, and estimated for its records.
+    pub(super) fn estimate_bytes(&self, partition: PartitionId) -> u64 {
+        let devices = records::counts(&*self.store, partition).map_or(0, |counts| counts.devices);
+        self.watermarks.sum_bytes(partition) + devices * DEVICE_BYTES
     }
 
     pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {

@@ -149,16 +149,18 @@ pub fn file(
     store.read(&keys::file(partition, id))
 }
 
-/// Returns the files of a [shard](FileId::shard) in a partition.
-pub fn file_ids(
+/// Returns the files of a [shard](FileId::shard) in a partition, with their lengths.
+pub fn file_lengths(
     store: &dyn StateStore,
     partition: PartitionId,
     shard: u8,
-) -> Result<Vec<FileId>, StorageError> {
-    store.list(&keys::files(partition, shard), usize::MAX, |key, _| Ok(keys::file_id(key)))
+) -> Result<Vec<(FileId, u64)>, StorageError> {
+    store.list(&keys::files(partition, shard), usize::MAX, |key, value| {
+        Ok(keys::file_id(key).zip(Some(decode::<FileRecord>(value)?.bytes)))
+    })
 }
 
-/// Returns whether [`file_ids`] would return any file.
+/// Returns whether [`file_lengths`] would return any file.
 pub fn has_files(
     store: &dyn StateStore,
     partition: PartitionId,

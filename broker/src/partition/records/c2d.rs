@@ -109,3 +109,19 @@ pub fn notices(
         Ok(Some((sequence, decode(value)?)))
     })
 }
+
+/// Returns those of the sequence numbers that have no notice.
+pub fn deleted_notices(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    kind: NoticeKind,
+    sequences: Vec<u64>,
+) -> Result<Vec<u64>, StorageError> {
+    let mut deleted = Vec::new();
+    for sequence in sequences {
+        if store.get_bytes(&keys::notice(partition, kind, sequence).bytes)?.is_none() {
+            deleted.push(sequence);
+        }
+    }
+    Ok(deleted)
+}

@@ -6,92 +6,73 @@
 
 use std::ops::ControlFlow;
 
-use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{Area, StateStore, StorageError};
-use ironhub_domain::HubError;
-use ironhub_domain::auth::{IdSpace, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, PartitionId};
 
 use super::{documents, modules};
 use crate::partition::keys;
-use crate::partition::reader::hub_error;
 
 /// Maximum number of reads for one search in one partition. More are necessary only if thousands of ids differ in
 /// letter case alone. The result is then `true`, so a token must name its device exactly.
 const READS_MAX: usize = 256;
 
-/// The ids that are registered in the applied records of this node.
-pub struct AppliedIds<'a> {
-    /// The applied records.
-    pub store: &'a dyn StateStore,
-    /// The number of device partitions of the hub.
-    pub partitions: u32,
+/// Whether a partition has a device, or a module of the device `modules_of`, whose id equals `text` without letter case and is
+/// not `except`.
+pub fn has_similar_id(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    modules_of: Option<&DeviceId>,
+    text: &str,
+    except: &str,
+) -> Result<bool, StorageError> {
+    if let Some(device) = modules_of {
+        let modules = modules(store, partition, device)?;
+        return Ok(modules.iter().any(|module| is_other(module.id.as_str(), text, except)));
+    }
+    let mut next = next_spelling(text, b"");
+    for _ in 0..READS_MAX {
+        let Some(spelling) = next else { return Ok(false) };
+        let Some(mut id) = first_device(store, partition, &spelling)? else { return Ok(false) };
+        if id.eq_ignore_ascii_case(text.as_bytes()) {
+            if id != except.as_bytes() {
+                return Ok(true);
+            }
+            id.push(0);
+        }
+        next = next_spelling(text, &id);
+    }
+    Ok(next.is_some())
 }
 
-impl RegisteredIds for AppliedIds<'_> {
-    fn has_other(&self, space: IdSpace<'_>, text: &str, except: &str) -> Result<bool, HubError> {
-        let found = match space {
-            IdSpace::Devices => self.has_other_device(text, except),
-            IdSpace::Modules(device) => {
-                let partition = partition_of(device.as_bytes(), self.partitions);
-                let Ok(device) = DeviceId::new(device) else { return Ok(false) };
-                modules(self.store, partition, &device).map(|modules| {
-                    modules.iter().any(|module| is_other(module.id.as_str(), text, except))
-                })
-            }
-            IdSpace::Configurations => {
-                documents(self.store, DocumentKind::Configuration).map(|documents| {
-                    documents.iter().any(|document| is_other(&document.id, text, except))
-                })
-            }
-        };
-        found.map_err(hub_error)
-    }
+/// Like [`has_similar_id`], for configurations.
+pub fn has_similar_configuration(
+    store: &dyn StateStore,
+    text: &str,
+    except: &str,
+) -> Result<bool, StorageError> {
+    let documents = documents(store, DocumentKind::Configuration)?;
+    Ok(documents.iter().any(|document| is_other(&document.id, text, except)))
 }
 
 fn is_other(id: &str, text: &str, except: &str) -> bool {
     id.eq_ignore_ascii_case(text) && id != except
 }
 
-impl AppliedIds<'_> {
-    /// Ids that differ only in letter case can be in different partitions.
-    fn has_other_device(&self, text: &str, except: &str) -> Result<bool, StorageError> {
-        for partition in PartitionId::devices(self.partitions) {
-            let mut next = next_spelling(text, b"");
-            for reads in 0.. {
-                let Some(spelling) = next else { break };
-                if reads == READS_MAX {
-                    return Ok(true);
-                }
-                let Some(mut id) = self.first_device(partition, &spelling)? else { break };
-                if id.eq_ignore_ascii_case(text.as_bytes()) {
-                    if id != except.as_bytes() {
-                        return Ok(true);
-                    }
-                    id.push(0);
-                }
-                next = next_spelling(text, &id);
-            }
-        }
-        Ok(false)
-    }
-
-    /// Returns the first id of a partition that is not lower than `from`.
-    fn first_device(
-        &self,
-        partition: PartitionId,
-        from: &[u8],
-    ) -> Result<Option<Vec<u8>>, StorageError> {
-        let (start, end) = keys::devices_after(partition, None);
-        let first = [&start, from].concat();
-        let mut found = None;
-        self.store.scan(Area::Records, &first, &end, &mut |key, _| {
-            found = key.get(start.len()..).map(<[u8]>::to_vec);
-            ControlFlow::Break(())
-        })?;
-        Ok(found)
-    }
+/// Returns the first id of a partition that is not lower than `from`.
+fn first_device(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    from: &[u8],
+) -> Result<Option<Vec<u8>>, StorageError> {
+    let (start, end) = keys::devices_after(partition, None);
+    let first = [&start, from].concat();
+    let mut found = None;
+    store.scan(Area::Records, &first, &end, &mut |key, _| {
+        found = key.get(start.len()..).map(<[u8]>::to_vec);
+        ControlFlow::Break(())
+    })?;
+    Ok(found)
 }
 
 /// Returns the first spelling of `text`, in byte order, that is not lower than `from`.

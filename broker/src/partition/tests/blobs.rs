@@ -174,8 +174,8 @@ fn a_deleted_container_is_cleared_and_leaves_no_records() {
     apply(&mut rig, 1, change("10 uncommitted", stage(255))).unwrap();
     for shard in [0, 1, 255] {
         assert_eq!(
-            records::file_ids(&*rig.store, PARTITION, shard).unwrap(),
-            [segment(shard).file]
+            records::file_lengths(&*rig.store, PARTITION, shard).unwrap(),
+            [(segment(shard).file, segment(shard).bytes)]
         );
     }
     assert_eq!(records::staged_blocks(&*rig.store, PARTITION, &id(1), "1").unwrap().len(), 1);

@@ -24,6 +24,20 @@ pub struct JoinRequest {
     pub instance: [u8; 16],
     /// Version of its program.
     pub program: String,
+    /// Why it asks.
+    pub purpose: Purpose,
+}
+
+/// The purpose of a [`JoinRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// An operator has started the node with an empty disk.
+    Join,
+    /// The node was removed, and waits until the operator wants it again. It never creates a hub.
+    Return,
+    /// This incarnation of a member of this hub hears no leader. It gets a [`Grant`] without secrets, whose `incarnation` is the next
+    /// unused one. [`Refusal::Denied`] means that it was removed.
+    Inquiry(HubId, u64),
 }
 
 /// The admission of a node to a hub.
@@ -57,7 +71,14 @@ pub enum Refusal {
 
 impl JoinRequest {
     pub(super) fn to_proto(&self) -> proto::JoinApplication {
+        let (member_of, incarnation) = match self.purpose {
+            Purpose::Inquiry(hub, incarnation) => (Bytes::copy_from_slice(&hub.0), incarnation),
+            Purpose::Join | Purpose::Return => Default::default(),
+        };
         proto::JoinApplication {
+            is_returning: self.purpose == Purpose::Return,
+            member_of,
+            incarnation,
             node: self.node.0,
             address: self.address.clone(),
             zone: self.zone.clone(),
@@ -67,9 +88,14 @@ impl JoinRequest {
     }
 
     pub(super) fn from_proto(application: proto::JoinApplication) -> Option<Self> {
-        let proto::JoinApplication { node, address, zone, instance, program } = application;
+        let purpose = match application.member_of.as_ref() {
+            [] if application.is_returning => Purpose::Return,
+            [] => Purpose::Join,
+            hub => Purpose::Inquiry(HubId(hub.try_into().ok()?), application.incarnation),
+        };
+        let proto::JoinApplication { node, address, zone, instance, program, .. } = application;
         let instance = instance.as_ref().try_into().ok()?;
-        Some(Self { node: NodeId(node), address, zone, instance, program })
+        Some(Self { node: NodeId(node), address, zone, instance, program, purpose })
     }
 }
 

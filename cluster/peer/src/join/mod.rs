@@ -23,8 +23,8 @@ mod token;
 use std::time::Duration;
 
 pub(crate) use endpoint::{JoinEndpoint, Question};
-pub use messages::{Grant, JoinRequest, Refusal};
-pub use search::{JoinConfig, JoinError, JoinOutcome, find_hub};
+pub use messages::{Grant, JoinRequest, Purpose, Refusal};
+pub use search::{JoinConfig, JoinError, JoinOutcome, ask_once, find_hub};
 pub use token::{JoinToken, TokenError};
 
 /// Version of the join protocol.

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 use tokio_rustls::LazyConfigAcceptor;
 
 use super::decide::{Decision, Probe, ProbeAnswer, decide, nodes_without_hub};
-use super::messages::from_answer;
+use super::messages::{Purpose, from_answer};
 use super::probe::{ProbeError, send_request};
 use super::{Grant, JoinEndpoint, JoinRequest, JoinToken, Question, Refusal};
 use crate::accept::{ConnectionHandler, accept};
@@ -47,6 +47,24 @@ pub struct JoinConfig {
     pub token: JoinToken,
     /// Version of the program, for logs.
     pub program: String,
+    /// Why the node asks.
+    pub purpose: Purpose,
+}
+
+impl JoinConfig {
+    fn to_request(&self, endpoint: &JoinEndpoint) -> JoinRequest {
+        let Self { node, address, zone, program, purpose, .. } = self.clone();
+        JoinRequest { node, address, zone, instance: endpoint.instance, program, purpose }
+    }
+}
+
+/// Sends one request to one address. Returns `None` if no node answers there.
+pub async fn ask_once(config: &JoinConfig, address: &str) -> Option<Result<Grant, Refusal>> {
+    let endpoint =
+        JoinEndpoint::new(config.node, vec![config.token.clone()], config.program.clone()).ok()?;
+    let answer =
+        send_request(&endpoint, address, Some(&config.to_request(&endpoint)), PROBE_TIME).await;
+    answer.ok().map(from_answer)
 }
 
 /// How the search ended.
@@ -134,13 +152,7 @@ struct Searcher {
 
 async fn search(config: &JoinConfig, searcher: &Searcher) -> Result<JoinOutcome, JoinError> {
     let endpoint = &searcher.endpoint;
-    let request = JoinRequest {
-        node: config.node,
-        address: config.address.clone(),
-        zone: config.zone.clone(),
-        instance: endpoint.instance,
-        program: config.program.clone(),
-    };
+    let request = config.to_request(endpoint);
     let mut log = Progress::default();
     let start = Instant::now();
     loop {
@@ -157,6 +169,9 @@ async fn search(config: &JoinConfig, searcher: &Searcher) -> Result<JoinOutcome,
         let probes: Vec<Probe> = join_all(config.join.iter().map(probe)).await;
         *searcher.sees.lock() = nodes_without_hub(&probes);
         match decide(config.node, endpoint.instance, &probes) {
+            Decision::Create if config.purpose != Purpose::Join => {
+                log.log_wait("no hub found, and a removed node creates none")
+            }
             Decision::Create => {
                 let expected = *searcher.expected.lock();
                 match expected.filter(|(at, _)| at.elapsed() < 2 * EXPECTED_TIME) {

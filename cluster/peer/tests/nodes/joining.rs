@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_cluster::NodeId;
-use ironhub_peer::join::{JoinConfig, JoinError, JoinOutcome, JoinToken, Refusal, find_hub};
+use ironhub_peer::join::{
+    JoinConfig, JoinError, JoinOutcome, JoinToken, Purpose, Refusal, find_hub,
+};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -16,6 +18,7 @@ use crate::hub::{PATIENCE, TOKEN, TestHub, TestNode, listener};
 
 pub fn config(node: u64, address: SocketAddr, join: &[SocketAddr]) -> JoinConfig {
     JoinConfig {
+        purpose: Purpose::Join,
         node: NodeId(node),
         address: address.to_string(),
         zone: "a".into(),

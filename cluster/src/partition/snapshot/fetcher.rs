@@ -13,7 +13,7 @@ use super::super::limits::{SNAPSHOT_REPLY_TICKS_MAX, SNAPSHOT_REQUESTS_MAX};
 use super::super::output::{FetchRequest, FetchResult};
 use super::super::record::Applied;
 use super::streams::{Range, stream_ends};
-use super::{AREAS, SnapshotConfig, SnapshotOutput, message, store_failure};
+use super::{AREAS, IncomingMoves, SnapshotConfig, SnapshotOutput, message, store_failure};
 use crate::machine::{GroupId, NodeId};
 use crate::storage::{Area, Change, StateStore, StorageError, key_range};
 
@@ -56,6 +56,7 @@ pub(super) struct Fetcher {
     next_transfer: u64,
     queue: VecDeque<FetchRequest>,
     current: Option<Fetch>,
+    pub(super) moves: IncomingMoves,
     defects: Defects,
 }
 
@@ -69,7 +70,14 @@ impl Fetcher {
     pub(super) fn new(state: Arc<dyn StateStore>, config: SnapshotConfig) -> Self {
         let next_transfer = config.seed;
         let defects = config.defects;
-        Self { state, next_transfer, queue: VecDeque::new(), current: None, defects }
+        Self {
+            state,
+            next_transfer,
+            queue: VecDeque::new(),
+            current: None,
+            moves: IncomingMoves::default(),
+            defects,
+        }
     }
 
     pub(super) fn fetch(&mut self, request: FetchRequest) {
@@ -86,6 +94,7 @@ impl Fetcher {
     }
 
     pub(super) fn tick(&mut self) {
+        self.moves.tick();
         if let Some(fetch) = &mut self.current
             && let Some(waits) = &mut fetch.waits
         {
@@ -103,6 +112,10 @@ impl Fetcher {
             && (fetch.transfer, fetch.step) == (reply.transfer, reply.step)
             && fetch.reply.is_none()
         {
+            self.moves.count(
+                group,
+                reply.rows.iter().map(|row| (row.key.len() + row.value.len()) as u64).sum(),
+            );
             fetch.reply = Some(reply);
         }
     }
@@ -111,7 +124,11 @@ impl Fetcher {
     pub(super) fn poll(&mut self, out: &mut SnapshotOutput) -> bool {
         loop {
             let Some(mut fetch) = self.current.take() else {
-                let Some(request) = self.queue.pop_front() else { return false };
+                let first =
+                    (0..self.queue.len()).min_by_key(|at| self.moves.rank(self.queue[*at].group));
+                let Some(request) = first.and_then(|at| self.queue.remove(at)) else {
+                    return false;
+                };
                 match self.begin(request) {
                     Ok(fetch) => self.current = Some(fetch),
                     Err(error) => {
@@ -131,7 +148,14 @@ impl Fetcher {
                     continue;
                 }
             }
-            if fetch.reply.is_none() && fetch.waits.is_none() {
+            let FetchRequest { group, replica, .. } = fetch.request;
+            // The replica asks again, and keeps the events that it has.
+            if self.queue.iter().any(|other| self.moves.rank(other.group) < self.moves.rank(group))
+            {
+                out.fetched.push((group, replica, abandon(&fetch)));
+                continue;
+            }
+            if fetch.reply.is_none() && fetch.waits.is_none() && !self.moves.is_ahead(group) {
                 if fetch.requests >= SNAPSHOT_REQUESTS_MAX {
                     out.fetched.push((fetch.request.group, fetch.request.replica, abandon(&fetch)));
                     continue;

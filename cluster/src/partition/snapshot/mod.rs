@@ -16,6 +16,7 @@
 //! again instead of running with a mix of two states.
 
 mod fetcher;
+mod moves;
 mod source;
 mod streams;
 
@@ -26,6 +27,7 @@ use ironhub_proto as proto;
 use prost::Message as _;
 
 use self::fetcher::Fetcher;
+pub use self::moves::IncomingMoves;
 use self::source::Source;
 use super::defect::Defects;
 use super::error::NodeError;
@@ -106,6 +108,11 @@ impl Snapshots {
         self.fetcher.fetch(request);
     }
 
+    /// Limits and measures the fetches of planned moves, from any thread.
+    pub fn moves(&self) -> IncomingMoves {
+        self.fetcher.moves.clone()
+    }
+
     /// Deletes the state of a group whose replica was removed.
     pub fn delete(&mut self, group: GroupId) {
         self.fetcher.cancel(group);
@@ -179,6 +186,7 @@ fn store_failure(error: StorageError) -> FetchResult {
 mod tests {
     use super::super::record::Applied;
     use super::*;
+    use crate::placement::MoveCause;
     use crate::storage::Change;
     use crate::testing::{MemoryStore, digest};
 
@@ -192,6 +200,42 @@ mod tests {
         store
             .write(&records.chain([applied.put(GROUP)]).collect::<Vec<_>>())
             .expect("memory store");
+    }
+
+    #[test]
+    fn a_move_keeps_its_rate_and_yields_to_a_voter() {
+        let stores = [MemoryStore::new(), MemoryStore::new()];
+        let config = SnapshotConfig { chunk_bytes: 1, ..SnapshotConfig::new(1) };
+        let [mut source, mut fetcher] =
+            stores.clone().map(|store| Snapshots::new(Arc::new(store), config));
+        advance(&stores[0], 1);
+        let mut exchange =
+            |fetcher: &mut Snapshots| {
+                let mut ended = Vec::new();
+                loop {
+                    let (mut out, _) = fetcher.poll();
+                    ended.extend(out.fetched.iter().map(|(group, ..)| *group));
+                    let Some((_, request)) = out.messages.pop() else { return ended };
+                    source.receive(NodeId(2), request.group, request.payload);
+                    source.poll().0.messages.into_iter().for_each(|(_, reply)| {
+                        fetcher.receive(NodeId(1), reply.group, reply.payload)
+                    });
+                }
+            };
+        // One byte in each tick. A row has seven.
+        fetcher.moves().set([(GROUP, MoveCause::Balance)].into(), 20);
+        let request =
+            FetchRequest { group: GROUP, replica: ReplicaId::new(NodeId(2), 0), source: NodeId(1) };
+        fetcher.fetch(request);
+        for fetched in [7, 7, 7, 7, 7, 7, 7, 14] {
+            assert_eq!(
+                (exchange(&mut fetcher), fetcher.moves().fetched_bytes(GROUP)),
+                (vec![], fetched)
+            );
+            fetcher.tick();
+        }
+        fetcher.fetch(FetchRequest { group: GroupId(4), ..request });
+        assert_eq!(exchange(&mut fetcher), [GROUP, GroupId(4)], "the move must give way");
     }
 
     #[test]

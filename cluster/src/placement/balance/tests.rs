@@ -6,8 +6,7 @@ fn nodes() -> Vec<NodeCondition> {
         node: NodeId(node),
         can_lead: true,
         is_steady: true,
-        has_all_replicas: true,
-        reachable: others(node),
+        unsteady: Vec::new(),
         unreachable: Vec::new(),
     });
     nodes.collect()
@@ -30,7 +29,6 @@ fn leads(leaders: &[u64]) -> Vec<Lead> {
 
 fn cut(nodes: &mut [NodeCondition], from: u64, to: u64) {
     let node = &mut nodes[from as usize - 1];
-    node.reachable.retain(|other| other.0 != to);
     node.unreachable.push(NodeId(to));
 }
 
@@ -128,7 +126,7 @@ fn a_dead_node_is_no_cut_link() {
     let mut nodes = nodes();
     cut(&mut nodes, 1, 3);
     // Node 2 has only just noticed it.
-    nodes[1].reachable.retain(|node| node.0 != 3);
+    nodes[1].unsteady.push(NodeId(3));
     assert_eq!(balance(&nodes[..2], &leads(&[1, 1, 2])), []);
 }
 
@@ -160,11 +158,12 @@ fn a_replica_that_lags_does_not_take_over() {
 }
 
 #[test]
-fn group_0_leaves_a_node_that_lacks_a_replica() {
+fn only_the_node_with_several_cut_links_stops_leading() {
     let mut nodes = nodes();
-    nodes[0].has_all_replicas = false;
-    nodes[1].has_all_replicas = false;
-    let moves = balance(&nodes, &leads(&[1, 1, 2, 3]));
-    let reason = MoveReason::Unfit;
-    assert_eq!(moves, [Move { group: GroupId(0), from: NodeId(1), to: NodeId(3), reason }]);
+    nodes.push(NodeCondition { node: NodeId(4), ..nodes[0].clone() });
+    for other in [2, 3] {
+        cut(&mut nodes, 1, other);
+        cut(&mut nodes, other, 1);
+    }
+    assert_eq!(settle(&nodes, &mut leads(&[1, 1, 2, 2, 3, 3])).0, [0, 3, 3]);
 }

@@ -3,6 +3,11 @@ use std::sync::Arc;
 use super::*;
 use crate::partition::{Leadership, Membership};
 
+/// For a group without nodes on standby.
+fn reconcile(status: &GroupStatus, wanted: &[NodeId], nodes: &[NodeReplica]) -> Vec<Action> {
+    super::reconcile(status, wanted, &[], nodes)
+}
+
 fn id(node: u64, serial: u32) -> ReplicaId {
     ReplicaId::new(NodeId(node), serial)
 }
@@ -178,4 +183,16 @@ fn follower_and_joint_state_change_nothing() {
     let mut status = leader(&[first], &[second]);
     status.leadership.leading = false;
     assert_eq!(reconcile(&status, &hub, &up), []);
+}
+
+#[test]
+fn a_node_on_standby_keeps_its_replica_without_a_vote() {
+    use MemberChange::{AddLearner, AddVoter};
+    let all = [1, 2, 3, 4].map(|node| id(node, 0));
+    let (status, up) = (leader(&all[..3], &all[3..]), all.map(has));
+    assert_eq!(super::reconcile(&status, &wanted(&[1, 2, 3]), &wanted(&[4]), &up), []);
+    assert_eq!(
+        super::reconcile(&status, &wanted(&[1, 2, 4]), &wanted(&[3]), &up),
+        change(&[AddVoter(all[3]), AddLearner(all[2])])
+    );
 }

@@ -16,15 +16,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A node of the hub {{ $labels.job }} is down
-          description: The hub works, but the loss of another node would stop it.
+          description: The hub works, but the loss of another node can stop partitions, until their replicas are rebuilt.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/node-down.md
       - alert: IronhubNodesShareHost
         expr: max by (job) (ironhub_cluster_nodes_sharing_host) > 1
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes of the hub {{ $labels.job }} run on the same host"
-          description: The loss of this host would stop the hub.
+          summary: "{{ $value }} replicas of a partition of {{ $labels.job }} are on the same host"
+          description: The loss of this host would stop the partition.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/nodes-share-host.md
       - alert: IronhubNoLeader
         expr: ironhub_partitions_leaderless > 0
@@ -46,6 +46,22 @@ groups:
           summary: Node {{ $labels.instance }} leads {{ $value }} partitions fewer than another node
           description: The other nodes do its share of the work.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/leaders-unbalanced.md
+      - alert: IronhubMovesBlocked
+        expr: max by (job) (ironhub_cluster_moves{state="blocked"}) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} replicas of the hub {{ $labels.job }} cannot move"
+          description: A repair, a removal or a new node waits for a node, for disk space or for the operator.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/moves-blocked.md
+      - alert: IronhubNoSpareRoom
+        expr: max by (job) (ironhub_cluster_spare_room_missing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The hub {{ $labels.job }} is too full to replace a lost node
+          description: The other nodes have no room for its replicas.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/no-spare-room.md
       - alert: IronhubReplicaBehind
         expr: max by (job) (ironhub_raft_lag_entries) > 10000
         for: 10m

@@ -8,6 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::sockets::connect;
 use super::*;
+use crate::Validity;
 
 const CREDENTIAL: CredentialMark = CredentialMark([7; 17]);
 
@@ -18,7 +19,8 @@ fn endpoint() -> (Endpoint, Arc<AtomicBool>) {
     let is_good = good.clone();
     endpoint.service.check_credentials(Arc::new(move |device, credential| {
         assert_eq!((device, credential), ("d1", CREDENTIAL));
-        is_good.load(Ordering::Relaxed)
+        let is_valid = is_good.load(Ordering::Relaxed);
+        Box::pin(async move { if is_valid { Validity::Valid } else { Validity::Revoked } })
     }));
     (endpoint, good)
 }

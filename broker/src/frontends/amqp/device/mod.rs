@@ -136,9 +136,9 @@ impl Devices {
         devices.find_map(|device| Some((&device.identity, device.session()?.info())))
     }
 
-    /// The reason for which the hub has removed an identity, if that was the last one. Returns it only once.
+    /// The reason for which the hub has removed an identity, if that was the last one or the connection must move. Returns it only once.
     pub(super) fn take_last_removal(&mut self) -> Option<CloseReason> {
-        self.removal.take().filter(|_| self.is_empty())
+        self.removal.take().filter(|reason| self.is_empty() || *reason == CloseReason::Rebalanced)
     }
 
     /// The time of the next timer.

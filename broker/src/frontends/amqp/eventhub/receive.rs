@@ -15,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, OptionFuture};
 use ironhub_domain::HubError;
 use ironhub_domain::event::Event;
 use ironhub_domain::ids::PartitionId;
@@ -41,6 +41,8 @@ use crate::router::Router;
 
 /// Size of the events in one read, encoded.
 const READ_BYTES: usize = 32 * 1024;
+/// The same for a read from the leader, which costs a round trip.
+const LEADER_READ_BYTES: usize = 128 * 1024;
 /// Output buffer size above which receivers wait until the client has read data.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// Bytes that a receiver sends before the other receivers of its connection have their turn.
@@ -53,6 +55,8 @@ const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Time without new events on this node after which the leader is asked, because the replica here may lag.
 const LAG_TIME: Duration = Duration::from_secs(1);
+/// Pause after the leader has failed, on a node without a replica.
+const RETRY_TIME: Duration = Duration::from_millis(100);
 const RUNTIME_METRIC: &str = "com.microsoft:enable-receiver-runtime-metric";
 
 /// An event receiver.
@@ -76,6 +80,8 @@ pub(crate) struct Receiver {
     watch: watch::Receiver<EventLog>,
     /// The end of the log on this node before the last read.
     known_end: u64,
+    /// The counters of the log at the last reply of the leader.
+    leader_log: EventLog,
     /// The last events came from the leader.
     is_ahead: bool,
     /// `None` until the start position is found.
@@ -85,13 +91,15 @@ pub(crate) struct Receiver {
 }
 
 type Eviction = LocalBoxFuture<'static, Error>;
+/// Resolves to events, and to the counters of the log if they come from the leader.
+type Read = LocalBoxFuture<'static, Result<(Vec<Event>, Option<EventLog>), HubError>>;
 
 enum State {
-    Starting(LocalBoxFuture<'static, Result<(u64, Eviction), Error>>),
+    Starting(LocalBoxFuture<'static, Result<(u64, EventLog, Eviction), Error>>),
     Ready,
-    Reading(LocalBoxFuture<'static, Result<Vec<Event>, HubError>>),
+    Reading(Read),
     /// Resolves to events from the leader, or to none if this node has new ones.
-    Tail(LocalBoxFuture<'static, Result<Vec<Event>, HubError>>),
+    Tail(Read),
 }
 
 /// Checks the request of a client and registers its receiver, which replies to the attach when it has found its start
@@ -121,10 +129,12 @@ pub(crate) fn attach(
         partition,
         claim: read_claim(attach)?,
     };
+    let bounds = (!source.has_replica(partition)).then(|| source.bounds(partition));
     let start = async move {
         let next = position.await.map_err(position_error)?;
+        let log = OptionFuture::from(bounds).await.transpose().map_err(position_error)?;
         let admission = seat.take().await?;
-        Ok((next, seat.hold(admission).boxed_local()))
+        Ok((next, log.unwrap_or_default(), seat.hold(admission).boxed_local()))
     };
     let runtime_metrics =
         attach.desired_capabilities.iter().any(|wanted| *wanted == RUNTIME_METRIC);
@@ -152,6 +162,7 @@ pub(crate) fn attach(
         woken,
         watch,
         known_end: 0,
+        leader_log: EventLog::default(),
         is_ahead: false,
         eviction: None,
         runtime_metrics,
@@ -224,8 +235,8 @@ impl Receiver {
             State::Ready => return Ok(false),
             State::Starting(start) => {
                 let Poll::Ready(started) = start.poll_unpin(cx) else { return Ok(false) };
-                let (next, eviction) = started?;
-                self.next = next;
+                let (next, log, eviction) = started?;
+                (self.next, self.leader_log) = (next, log);
                 self.cursor =
                     self.router.open_cursor(Stream(self.source.log()), &self.group, self.partition);
                 self.cursor.start(next, clock::now());
@@ -235,7 +246,8 @@ impl Receiver {
             }
             State::Reading(read) | State::Tail(read) => {
                 let Poll::Ready(events) = read.poll_unpin(cx) else { return Ok(false) };
-                let events = events.map_err(|error| errors::error(&error))?;
+                let (events, log) = events.map_err(|error| errors::error(&error))?;
+                self.leader_log = log.unwrap_or(self.leader_log);
                 self.is_ahead = is_tail && !events.is_empty();
                 if is_tail && events.is_empty() {
                     self.state = State::Ready;
@@ -281,7 +293,9 @@ impl Receiver {
         if empty {
             (self.pending, self.buffered_bytes) = (Vec::new().into_iter(), 0);
         }
-        let at_end = empty && matches!(self.state, State::Tail(_));
+        let at_end = empty
+            && matches!(self.state, State::Tail(_))
+            && self.leader_log.count_from(self.next) == 0;
         // Complete the drain even if the events have used up all credit, because the client waits for it.
         if self.drain && (at_end || connection.credit(link) == 0) {
             self.drain = false;
@@ -297,7 +311,8 @@ impl Receiver {
         connection: &mut Connection,
         now: UnixMs,
     ) -> Result<(), Error> {
-        let log = *self.watch.borrow();
+        let log =
+            std::cmp::max_by_key(self.leader_log, *self.watch.borrow(), |log| log.next_sequence);
         let message = render(event, self.runtime_metrics.then_some((&log, now)));
         let tag = event.sequence.to_be_bytes().to_vec().into();
         let receiver = Destination::ConsumerGroup(&self.group);
@@ -317,13 +332,14 @@ impl Receiver {
         if !self.router.has_contact(self.partition) {
             let router = self.router.clone();
             let partition = self.partition;
-            let contact =
-                async move { router.wait_for_contact(partition).await.map(|()| Vec::new()) };
+            let contact = async move {
+                router.wait_for_contact(partition).await.map(|()| (Vec::new(), None))
+            };
             return self.wait_in(State::Tail(Box::pin(contact)));
         }
         self.known_end = self.watch.borrow().next_sequence;
         let Self { partition, next, known_end, .. } = *self;
-        if next >= known_end {
+        if next >= known_end || !self.source.has_replica(partition) {
             return self.wait_for_events();
         }
         if known_end - next <= RECENT_EVENTS
@@ -338,9 +354,10 @@ impl Receiver {
         self.wait_in(State::Reading(Box::pin(async move {
             match local.await.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))) {
                 Err(error) => {
-                    source.read_from_leader(partition, next, READ_BYTES).ok_or(error)?.await
+                    let read = source.read_from_leader(partition, next, LEADER_READ_BYTES);
+                    read.ok_or(error)?.await.map(|(events, log)| (events, Some(log)))
                 }
-                events => events,
+                Ok(events) => Ok((events, None)),
             }
         })));
     }
@@ -351,13 +368,19 @@ impl Receiver {
         let source = self.source.clone();
         let from_leader = async move {
             loop {
-                if !std::mem::take(&mut is_ahead) {
+                if !std::mem::take(&mut is_ahead) && source.has_replica(partition) {
                     tokio::time::sleep(LAG_TIME).await;
                 }
-                if let Some(read) = source.read_from_leader(partition, next, READ_BYTES)
-                    && let Some(events) = read.await.ok().filter(|events| !events.is_empty())
+                match OptionFuture::from(source.read_from_leader(
+                    partition,
+                    next,
+                    LEADER_READ_BYTES,
+                ))
+                .await
                 {
-                    return events;
+                    Some(Ok((events, log))) => return (events, Some(log)),
+                    _ if source.has_replica(partition) => {}
+                    _ => tokio::time::sleep(RETRY_TIME).await,
                 }
             }
         };
@@ -365,7 +388,7 @@ impl Receiver {
             tokio::select! {
                 biased;
                 log = watch.wait_for(|log| log.next_sequence > next.max(known_end)) => {
-                    log.map(|_| Vec::new()).map_err(|_| HubError::ShuttingDown)
+                    log.map(|_| (Vec::new(), None)).map_err(|_| HubError::ShuttingDown)
                 }
                 events = from_leader => Ok(events),
             }

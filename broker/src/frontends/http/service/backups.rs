@@ -44,8 +44,6 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn begin(call: Call<'_>) -> Result<Reply, HttpError> {
-    // The backup reads the replicas of this node.
-    call.context.router.catch_up_all().await?;
     typed_reply(&cluster(&call)?.begin_backup().await?)
 }
 

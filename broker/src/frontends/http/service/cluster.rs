@@ -4,10 +4,13 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_api::replies::backups::{BackupList, NewBackup};
-use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, ReplicaComparison};
+use ironhub_api::replies::cluster::{
+    ClusterStatus, FileVerification, Rebalancing, Removal, ReplicaComparison,
+};
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use ironhub_api::replies::keys::KeyStatus;
 use ironhub_api::replies::status::{Monitoring, StatusHistory};
+use ironhub_api::requests::nodes::CloseConnections;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::device_log::Selection;
@@ -17,12 +20,30 @@ use serde_json::json;
 
 use super::diagnostics::LogLevelChange;
 use super::keys::{HubKey, KeyStep};
-use super::request::{json_reply, typed_reply};
+use super::request::{json_reply, parameter, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, OBJECT, OWNER, Operation, Path, Subject};
 
 /// Query of a drain before the node stops.
 const STOP: &str = "stop=true";
+/// Query of a removal that skips a check.
+const FORCE: &str = "force=true";
+/// Connections that each node closes per second for a rebalancing, by default and at most.
+const CLOSE_RATE: u32 = 100;
+const CLOSE_RATE_MAX: u32 = 100_000;
+
+/// A change of the nodes that should have replicas.
+#[derive(Clone, Copy, Debug)]
+pub enum Resize {
+    /// Removes a node. With `force`, one that is down is removed before its data is rebuilt.
+    Remove { node: NodeId, force: bool },
+    /// Cancels the removal of a node.
+    Keep(NodeId),
+    /// Removes the nodes with an id above `last`, and keeps the others. With `force`, fewer zones may remain.
+    To { last: NodeId, force: bool },
+    /// Cancels all moves except repairs and starts no new ones, or ends that.
+    PauseMoves(bool),
+}
 
 /// The nodes of the hub, as the node on which it runs knows them.
 #[async_trait]
@@ -30,7 +51,9 @@ pub trait ClusterControl: Send + Sync + 'static {
     /// The id of the hub, as in `node.json`.
     fn hub_id(&self) -> String;
     /// The nodes and partitions.
-    fn status(&self) -> ClusterStatus;
+    async fn status(&self) -> ClusterStatus;
+    /// Begins or cancels a removal of nodes, or the moves of replicas.
+    async fn resize(&self, change: Resize) -> Result<Removal, HubError>;
     /// Hands the leaderships of a node over and keeps them away, or ends that. A node that `stops` also gets its turn.
     async fn drain(&self, node: NodeId, draining: bool, stops: bool) -> Result<(), HubError>;
     /// Makes another node the leader of a partition.
@@ -93,6 +116,54 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .at_leader()
     .doc("Let a drained node lead again", OBJECT)
     .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/nodes/{}/remove"], "remove_node", ACCESS, |call| {
+        Box::pin(remove(call))
+    })
+    .role(Role::Owner)
+    .at_leader()
+    .doc("Move the replicas and files of a node to other nodes, and then remove it", OBJECT)
+    .query(&[("force", "Text")])
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/nodes/{}/keep"], "keep_node", ACCESS, |call| {
+        Box::pin(keep(call))
+    })
+    .role(Role::Owner)
+    .at_leader()
+    .doc("Cancel the removal of a node", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/resize/{}"], "resize_cluster", ACCESS, |call| {
+        Box::pin(resize(call))
+    })
+    .role(Role::Owner)
+    .at_leader()
+    .doc("Remove all nodes with a higher id, and cancel the removal of the others", OBJECT)
+    .query(&[("force", "Text")])
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/moves/pause"], "pause_moves", ACCESS, |call| {
+        Box::pin(change(call, Resize::PauseMoves(true)))
+    })
+    .role(Role::Owner)
+    .at_leader()
+    .doc("Cancel all moves of replicas except repairs, and start no new ones", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/moves/resume"], "resume_moves", ACCESS, |call| {
+        Box::pin(change(call, Resize::PauseMoves(false)))
+    })
+    .role(Role::Owner)
+    .at_leader()
+    .doc("Let replicas move again", OBJECT)
+    .changes(Subject::Hub),
+    Operation::new(
+        "POST",
+        &["cluster/connections/rebalance"],
+        "rebalance_connections",
+        ACCESS,
+        |call| Box::pin(rebalance(call)),
+    )
+    .role(Role::Owner)
+    .doc("Close the surplus connections of the fullest nodes gradually", OBJECT)
+    .query(&[("rate", "Text")])
+    .changes(Subject::Hub),
     Operation::new(
         "POST",
         &["cluster/partitions/{}/transfer/{}"],
@@ -120,15 +191,58 @@ pub(super) fn cluster<'a>(call: &Call<'a>) -> Result<&'a dyn ClusterControl, Htt
 }
 
 async fn status(call: Call<'_>) -> Result<Reply, HttpError> {
-    typed_reply(&cluster(&call)?.status())
+    typed_reply(&cluster(&call)?.status().await)
 }
 
 async fn drain(call: Call<'_>, draining: bool) -> Result<Reply, HttpError> {
     let cluster = cluster(&call)?;
-    let stops =
-        call.head.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == STOP));
-    cluster.drain(number("node", call.id())?, draining, stops).await?;
+    cluster.drain(number("node", call.id())?, draining, has_flag(&call, STOP)).await?;
     Ok(json_reply(&json!({})))
+}
+
+fn has_flag(call: &Call<'_>, flag: &str) -> bool {
+    call.head.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == flag))
+}
+
+async fn remove(call: Call<'_>) -> Result<Reply, HttpError> {
+    let removal =
+        Resize::Remove { node: number("node", call.id())?, force: has_flag(&call, FORCE) };
+    change(call, removal).await
+}
+
+async fn keep(call: Call<'_>) -> Result<Reply, HttpError> {
+    let node = number("node", call.id())?;
+    change(call, Resize::Keep(node)).await
+}
+
+async fn resize(call: Call<'_>) -> Result<Reply, HttpError> {
+    let size = Resize::To {
+        last: number("the highest node id", call.id())?,
+        force: has_flag(&call, FORCE),
+    };
+    change(call, size).await
+}
+
+async fn change(call: Call<'_>, change: Resize) -> Result<Reply, HttpError> {
+    typed_reply(&cluster(&call)?.resize(change).await?)
+}
+
+async fn rebalance(call: Call<'_>) -> Result<Reply, HttpError> {
+    let per_second =
+        parameter(call.head, "rate").map_or(Ok(CLOSE_RATE), |rate| number("rate", &rate))?;
+    if !(1..=CLOSE_RATE_MAX).contains(&per_second) {
+        return Err(HubError::InvalidArgument(format!("rate must be 1 to {CLOSE_RATE_MAX}")).into());
+    }
+    let mut reply = Rebalancing::default();
+    for (node, count) in cluster(&call)?.status().await.find_surplus() {
+        if let count @ 1.. =
+            call.context.router.call(CloseConnections { node, count, per_second }).await?
+        {
+            reply.closing.insert(node, count);
+            reply.seconds = reply.seconds.max((count as u64).div_ceil(per_second.into()));
+        }
+    }
+    typed_reply(&reply)
 }
 
 async fn transfer(call: Call<'_>) -> Result<Reply, HttpError> {

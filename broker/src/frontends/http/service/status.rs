@@ -74,7 +74,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
         monitoring,
         devices,
         destinations,
-        has_messages: router.has_messages(),
+        has_messages: router.has_messages().await,
         indexed_tags: call.context.settings.load().indexed_tags.clone(),
     })
 }

@@ -13,7 +13,8 @@ fn connect_admin() -> DuplexStream {
     let (client, server) = tokio::io::duplex(64 * 1024);
     let context = AdminContext {
         not_ready: Box::new(Vec::new),
-        cluster: Box::new(Default::default),
+        leaderless: Box::new(Vec::new),
+        cluster: Box::new(|| Box::pin(async { Default::default() })),
         metrics: PrometheusBuilder::new().build_recorder().handle(),
         ca_file: std::env::temp_dir().join("missing.pem"),
         draining: watch::channel(false).1,

@@ -10,7 +10,7 @@ use ironhub_api::session::{
 use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
 use ironhub_domain::device::{StoredSession, is_outdated_login};
-use ironhub_domain::ids::ModuleId;
+use ironhub_domain::ids::{IdentityId, ModuleId};
 use ironhub_domain::time::HubTime;
 
 use super::{Ctx, DeviceActor};
@@ -138,6 +138,10 @@ impl DeviceActor {
             self.identities.note_gateway_renewal();
         }
         Ok(SessionReply::Renewed(Box::new(login.to_connected(None, self.identities.group()))))
+    }
+
+    pub(in crate::leader) fn identity(&self, module: Option<&ModuleId>) -> IdentityId {
+        self.identities.id(module)
     }
 
     pub(super) fn store_session(

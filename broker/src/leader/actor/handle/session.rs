@@ -10,6 +10,7 @@ use ironhub_api::session::{
 };
 use ironhub_api::views::Credentials;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::IdentityId;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -178,17 +179,21 @@ impl SessionHandle {
         }
     }
 
-    /// Renews the session with the credentials of a gateway, which `login` verifies in the meantime.
-    pub(crate) fn renew_through_gateway(
+    /// Renews the session with the result of `prepare`: the credentials, and the login if they are those of a gateway.
+    pub(crate) fn renew_after<F>(
         &self,
         number: u64,
-        credentials: Credentials,
-        login: impl Future<Output = Result<Option<GatewayLogin>, HubError>> + Send + 'static,
-    ) {
+        prepare: impl FnOnce(IdentityId) -> F + Send + 'static,
+    ) where
+        F: Future<Output = Result<(Credentials, Option<GatewayLogin>), HubError>> + Send,
+    {
         let Sender { handle, key, port, .. } = self.sender.clone();
         tokio::spawn(async move {
             let renewed = async {
-                let login = login.await?;
+                let module = key.module.clone();
+                let identity =
+                    handle.execute(move |actor, _| Ok(actor.identity(module.as_ref()))).await?;
+                let (credentials, login) = prepare(identity).await?;
                 handle
                     .execute(move |actor, _| actor.renew(&key, &credentials, login.as_ref()))
                     .await

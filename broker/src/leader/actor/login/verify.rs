@@ -3,7 +3,7 @@
 use ironhub_api::views::{Connected, Credentials};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{
-    KeyMark, PeerCertificate, RegisteredIds, SasToken, SymmetricKeys, authenticate_device,
+    KeyMark, PeerCertificate, SasToken, SymmetricKeys, authenticate_device,
 };
 use ironhub_domain::device::{Authentication, GroupTag, StoredSession, Thumbprints};
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType};
@@ -71,7 +71,7 @@ impl VerifiedLogin {
     }
 }
 
-/// Verifies that the credentials belong to this identity. `ids` contains all registered ids.
+/// Verifies that the credentials belong to this identity.
 ///
 /// Identities that are registered for certificates need a certificate, and all others a token. If the client presents
 /// both, the registration decides which one counts.
@@ -80,7 +80,6 @@ pub(crate) fn verify_credentials(
     identity: &IdentityId,
     registered: &RegisteredCredentials<'_>,
     credentials: &Credentials,
-    ids: &dyn RegisteredIds,
     now: UnixMs,
 ) -> Result<VerifiedLogin, HubError> {
     let keys = match registered.authentication {
@@ -103,10 +102,10 @@ pub(crate) fn verify_credentials(
             return verify_authority(facts, identity, certificate(credentials)?, now);
         }
     };
-    verify_token(facts, identity, keys, credentials, ids, now).or_else(|refusal| {
+    verify_token(facts, identity, keys, credentials, now).or_else(|refusal| {
         // The keys of a device are also valid for its modules, because the device is allowed to replace their keys.
         let Some(Authentication::Sas(keys)) = registered.device else { return Err(refusal) };
-        let login = verify_token(facts, identity, keys, credentials, ids, now);
+        let login = verify_token(facts, identity, keys, credentials, now);
         let login = login.map(VerifiedLogin::with_device_key);
         login.map_err(|error| if error.class().is_temporary() { error } else { refusal })
     })
@@ -154,7 +153,6 @@ fn verify_token(
     identity: &IdentityId,
     keys: &SymmetricKeys,
     credentials: &Credentials,
-    ids: &dyn RegisteredIds,
     now: UnixMs,
 ) -> Result<VerifiedLogin, HubError> {
     let Some(token) = &credentials.token else {
@@ -165,6 +163,7 @@ fn verify_token(
     let policies = facts.policies.load();
     let IdentityId { device, module } = identity;
     let host = &facts.hub_host;
+    let ids = &credentials.similar_ids;
     let login =
         authenticate_device(&token, host, device, module.as_ref(), keys, &policies, ids, now)?;
     let proof = match login.method.kind {

@@ -29,7 +29,12 @@ pub fn certificate(name: &str) -> Credentials {
         chain: vec!["ca".into()],
         verification: Default::default(),
     };
-    Credentials { token: None, certificate: Some(Arc::new(certificate)), client: None }
+    Credentials {
+        token: None,
+        certificate: Some(Arc::new(certificate)),
+        client: None,
+        ..Credentials::default()
+    }
 }
 
 pub fn policy_token(policy: &str) -> Credentials {

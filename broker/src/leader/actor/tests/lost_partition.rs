@@ -47,7 +47,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         let all = hub.leader.queries().page("service", "SELECT * FROM devices", 10, None).await;
         assert!(is_refused(all));
         assert!(is_refused(hub.leader.registry().list_identities(10, None).await));
-        assert!(is_refused(hub.leader.queries().counts()));
+        assert!(is_refused(hub.leader.queries().counts().await));
         let new = DeviceRequest::new(DeviceId::new("new1").unwrap());
         let is_lost = partition_of(b"new1", 2) == LOST;
         assert_eq!(is_refused(hub.leader.registry().put(PutMode::Create, new).await), is_lost);

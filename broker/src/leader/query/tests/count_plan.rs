@@ -1,5 +1,7 @@
 //! Counts from counters and indexes must equal those of a scan.
 
+use ironhub_domain::query::Query;
+
 use super::*;
 use crate::leader::query::count_plan::CountPlan;
 use crate::leader::query::selection::Selection;
@@ -39,7 +41,7 @@ fn counts_from_counters_and_indexes_equal_those_of_a_scan() {
     run(|| async {
         let hub = hub().await;
         let client = hub.connect(device()).await;
-        while hub.leader.queries().counts().unwrap().connected == 0 {
+        while hub.leader.queries().counts().await.unwrap().connected == 0 {
             tokio::task::yield_now().await;
         }
         let n = "COUNT() AS n";
@@ -87,10 +89,10 @@ fn counts_from_counters_and_indexes_equal_those_of_a_scan() {
         check(&hub, "tags.floor, COUNT() AS n", "true", "tags.floor", false).await;
         check(&hub, n, &format!("tags.floor = '{}a'", "x".repeat(200)), "", false).await;
         check(&hub, n, "tags.floor = 3", "", true).await;
-        let target = |text: &str| Target::of_job(text).unwrap();
+        let target = |text: &str| SelectionText::Job(text.into());
         let queries = hub.leader.queries();
         for (text, count) in [("*", 1202), ("status = 'disabled'", 12), ("tags.floor = 3", 60)] {
-            assert_eq!(queries.count_targets(&target(text)).await.unwrap(), count, "{text}");
+            assert_eq!(queries.count(target(text)).await.unwrap(), count, "{text}");
         }
     });
 }

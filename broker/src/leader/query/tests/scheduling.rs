@@ -26,8 +26,8 @@ fn queries_by_id_or_index_do_not_wait_for_scans() {
         let hub = hub().await;
         index_tags(&hub, &["floor"]).await;
         let queries = hub.leader.queries();
-        let turns = queries.steps.scan_slots.available_permits() as u32;
-        let held = queries.steps.scan_slots.clone().acquire_many_owned(turns).await.unwrap();
+        let turns = queries.limits.steps.scan_slots.available_permits() as u32;
+        let held = queries.limits.steps.scan_slots.clone().acquire_many_owned(turns).await.unwrap();
         let scan = |text: &'static str| {
             let router = hub.leader.clone();
             tokio::spawn(async move { router.queries().page(POLICY, text, 1000, None).await })
@@ -41,11 +41,11 @@ fn queries_by_id_or_index_do_not_wait_for_scans() {
             assert_eq!(count_rows_in_one_step(&hub, text).await, 10);
         }
         assert!(!rows.is_finished() && !groups.is_finished());
-        assert_eq!(queries.policy_limits.queries(), 2);
+        assert_eq!(queries.limits.policies.queries(), 2);
         // The caller of this query no longer waits, so its permit is released immediately.
         groups.abort();
         assert!(groups.await.unwrap_err().is_cancelled());
-        while queries.policy_limits.queries() > 1 {
+        while queries.limits.policies.queries() > 1 {
             tokio::task::yield_now().await;
         }
         drop(held);
@@ -64,7 +64,7 @@ fn the_scans_of_one_policy_do_not_delay_other_policies() {
         };
         let queries = hub.leader.queries();
         let mut running: Vec<_> =
-            (0..QUERIES_MAX).map(|_| queries.policy_limits.acquire("busy").unwrap()).collect();
+            (0..QUERIES_MAX).map(|_| queries.limits.policies.acquire("busy").unwrap()).collect();
         assert_eq!(scan("busy").await.unwrap().err(), Some(HubError::Busy));
         // These scans of the policy last until the test ends them.
         running.truncate(SCANS_MAX);
@@ -77,7 +77,7 @@ fn the_scans_of_one_policy_do_not_delay_other_policies() {
         assert!(!waiting.is_finished(), "the policy runs more scans than it may");
         drop((turns, running));
         assert_eq!(waiting.await.unwrap().unwrap().rows.len(), 1);
-        assert_eq!(queries.policy_limits.queries(), 0);
+        assert_eq!(queries.limits.policies.queries(), 0);
     });
 }
 
@@ -104,7 +104,7 @@ pub(crate) struct Stalled {
 impl Stalled {
     pub(crate) async fn new() -> Self {
         let hub = hub().await;
-        let steps = &hub.leader.queries().steps;
+        let steps = &hub.leader.queries().limits.steps;
         let turns = steps.scan_slots.available_permits() as u32;
         let turns = steps.scan_slots.clone().acquire_many_owned(turns).await.unwrap();
         Self { _turns: turns, hub }
@@ -116,7 +116,7 @@ impl Stalled {
 
     /// The number of running and waiting queries.
     pub(crate) fn pages(&self) -> usize {
-        self.hub.leader.queries().policy_limits.queries()
+        self.hub.leader.queries().limits.policies.queries()
     }
 
     /// The host name, and a token of the policy `iothubowner`.
