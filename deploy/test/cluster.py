@@ -14,6 +14,7 @@ import tempfile
 import time
 
 import disasters
+import scaling
 from load import TRANSPORTS, Load, missing
 
 CHART = pathlib.Path(__file__).parent.parent / "helm" / "ironhub"
@@ -374,6 +375,9 @@ def chosen_steps(options):
         ("rolling upgrade", roll, 60),
         ("stuck upgrade", stuck_upgrade, 60),
         ("upgrade twice", upgrade_twice, 10),
+        ("resize: up and down", scaling.up_and_down, 10),
+        ("resize: timeout and rollback", scaling.interrupt, 10),
+        ("resize: kubectl scale by mistake", scaling.scale_by_mistake, 10),
         ("scale down", scale_down, 10),
         ("own certificate", own_certificate, 60),
         ("drain the host of the system leader", drain, 60),

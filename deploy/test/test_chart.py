@@ -183,7 +183,7 @@ def test_all_pods_run_on_the_chosen_hosts():
         f"affinity.nodeAffinity={json.dumps(affinity)}",
     )
     found = [pod for document in objects for pod in pods(document)]
-    assert len(found) == 4
+    assert len(found) == 5
     for pod in found:
         assert pod["nodeSelector"] == values["nodeSelector"]
         assert pod["priorityClassName"] == values["priorityClassName"]
@@ -201,7 +201,7 @@ def test_the_memory_limit_can_be_lower_than_the_default():
 
 def test_quotas_and_other_users_are_possible():
     limited = [pod for document in render("-f", HERE / "values" / "quota.yaml") for pod in pods(document)]
-    assert len(limited) == 4
+    assert len(limited) == 5
     for pod in limited:
         for kind in ("requests", "limits"):
             assert pod["containers"][0]["resources"][kind].keys() == {"cpu", "memory"}

@@ -37,6 +37,7 @@ def run(hub, folder, container):
         ":443": f":{https}",
         ":5671": f":{amqps}",
         ":8883": f":{mqtts}",
+        "hub-$node.hub-nodes.iot.svc:9600": hub.admin,
         "hub-nodes.iot.svc:9600": hub.admin,
         "ironhub-loadtest d2c": f"ironhub-loadtest d2c --port {mqtts} --https-port {https}",
         "$(OWNER_KEY)": key,
@@ -120,6 +121,26 @@ def test_an_old_owner_key_is_an_error_with_the_solution(hub, tmp_path):
             variable["value"] = variable["value"].replace("$(OWNER_KEY)", "b2xkIGtleSBvZiB0aGUgb3duZXI=")
     status, output = run(hub, tmp_path, container)
     assert status == 2 and "kubectl -n iot patch secret hub-credentials" in output, output
+
+
+@pytest.mark.parametrize(
+    "is_reached, known_host, next_host, expected",
+    [
+        (True, "localhost", "127.0.0.1", 0),
+        (False, "localhost", "a.invalid", 0),
+        (False, "localhost", "127.0.0.1", 1),
+        (False, "b.invalid", "a.invalid", 1),
+    ],
+)
+def test_an_upgrade_without_the_hub_continues_only_if_it_removes_no_pod(
+    hub, tmp_path, is_reached, known_host, next_host, expected
+):
+    container = pod(render("--set", "replicas=1"), "-resize")
+    script = re.sub(r"hub-\d\.hub-nodes\.iot\.svc", next_host, container["command"][-1])
+    script = script.replace("kubernetes.default.svc", known_host)
+    container["command"][-1] = script if is_reached else script.replace(":443", ":1")
+    status, output = run(hub, tmp_path, container)
+    assert status == expected and ("has no node above 1" in output) == is_reached, output
 
 
 def test_the_load_test_prints_a_report(hub, tmp_path):

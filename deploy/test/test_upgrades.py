@@ -55,6 +55,8 @@ def test_released_versions_can_be_upgraded(version):
         (1, "replicas=1,hostname=hub.example.net", None),
         (1, "replicas=3,hostname=hub.example.net", "only a hub with one node can change its host name hub.iot.svc"),
         (3, "hostname=hub.example.net", "only a hub with one node can change its host name hub.iot.svc"),
+        (3, "replicas=9", None),
+        (9, "replicas=3", None),
         (3, "replicas=1", "the hub has 3 nodes and cannot shrink to 1"),
         (3, "partitions=64", "created with 32 partitions, which cannot be changed"),
         (3, "nameOverride=iot", "the hub has the name hub, which cannot be changed"),

@@ -1,8 +1,12 @@
 # Generated from values.schema.json by deploy/helm/generate.
-# Number of nodes: 1 or 3. A hub with one node can grow to three nodes later, but not shrink again
+# Number of nodes: 1, or 3 and more, best the same number in each of three zones. An upgrade adds or removes nodes under
+# load, but a hub never shrinks below 3. Do not use `kubectl scale` or an autoscaler
 replicas: 3
-# Host name that clients use, also in certificates and connection strings. Set it at the installation: a hub with three
-# nodes cannot change it. Empty: the name of the service inside the cluster, such as `hub.default.svc`
+# Lower `replicas` even if the nodes that stay are in fewer than three zones, and the others are not. Kubernetes removes
+# the pods with the highest numbers, whatever their zones
+allowFewerZones: false
+# Host name that clients use, also in certificates and connection strings. Set it at the installation: a hub with
+# several nodes cannot change it. Empty: the name of the service inside the cluster, such as `hub.default.svc`
 hostname: ""
 # Number of partitions of a new hub, 1 to 1024. It cannot be changed later
 partitions: 32
@@ -182,6 +186,8 @@ restore:
   # Instead of starting the nodes, restore a backup from the place in `backup` to the volume of the first node. Upgrade
   # with `false` when the job has completed
   enabled: false
+  # Leave the events out, for a hub that does not fit on one volume
+  withoutEvents: false
   # Name of the backup. Empty: the newest one
   file: ""
   # Secret whose key `identity` contains the private key of age, for an encrypted backup

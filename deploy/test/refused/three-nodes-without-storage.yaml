@@ -1,2 +1,2 @@
-# persistence.enabled: must be true with replicas: 3
+# persistence.enabled: must be true with several nodes
 persistence: {enabled: false}

@@ -1,9 +1,10 @@
 {{/* Pod of a job or test that uses the hub like a client. Arguments: the root context, the name of the container, the
-script, and its arguments. */}}
+script, and its arguments. The job `resize` runs before an upgrade, so its secrets may not exist yet. */}}
 {{- define "ironhub.clientPod" -}}
 {{- $root := index . 0 -}}
 {{- $name := include "ironhub.name" $root -}}
 {{- $hostname := include "ironhub.hostname" $root -}}
+{{- $isEarly := eq (index . 1) "resize" -}}
 {{- include "ironhub.podBase" (list $root list) }}
 {{- with dig "nodeAffinity" dict ($root.Values.affinity | default dict) }}
 affinity:
@@ -22,6 +23,7 @@ containers:
       - -euc
       - |
         {{- include "ironhub.connect" $root | nindent 8 }}
+        {{- include ($isEarly | ternary "ironhub.tryAuthority" "ironhub.getAuthority") $root | trim | nindent 8 }}
         {{- index . 2 | nindent 8 }}
       {{- with index . 3 }}
       - sh
@@ -29,7 +31,7 @@ containers:
       {{- end }}
     env:
       - name: OWNER_KEY
-        valueFrom: {secretKeyRef: {name: {{ include "ironhub.credentials" $root }}, key: owner-key}}
+        valueFrom: {secretKeyRef: {name: {{ include "ironhub.credentials" $root }}, key: owner-key{{ if $isEarly }}, optional: true{{ end }}}}
       - name: IRONHUB_SERVICE_CONNECTION_STRING
         value: HostName={{ $hostname }};SharedAccessKeyName=iothubowner;SharedAccessKey=$(OWNER_KEY)
       - name: IRONHUB_EVENTHUB_CONNECTION_STRING
@@ -53,6 +55,7 @@ volumes:
     secret:
       secretName: {{ include "ironhub.tlsSecret" $root }}
       items: [{key: ca.crt, path: ca.crt}]
+      optional: {{ $isEarly }}
   {{- end }}
 {{- end }}
 
@@ -61,16 +64,31 @@ files from the data directory of a hub on the same machine. */}}
 {{- define "ironhub.connect" -}}
 {{- $name := include "ironhub.name" . -}}
 {{- $variable := printf "%s_SERVICE_HOST" ($name | upper | replace "-" "_") -}}
-address=${{ $variable }}
+address={{ printf "${%s:-}" $variable }}
 case $address in *:*) address="[$address]" ;; esac
 mkdir -p /tmp/hub
 printf 'IRONHUB_SERVICE_CONNECTION_STRING=%s\nIRONHUB_EVENTHUB_CONNECTION_STRING=%s\n' \
   "$IRONHUB_SERVICE_CONNECTION_STRING" "$IRONHUB_EVENTHUB_CONNECTION_STRING" >/tmp/hub/hub.env
 printf '{"https":"%s:443","amqps":"%s:5671","mqtts":"%s:8883"}' "$address" "$address" "$address" >/tmp/hub/listeners.json
+{{- end }}
+
+{{- define "ironhub.getAuthority" -}}
 {{- if eq .Values.tls.source "hub" }}
-until ironhub ca download --admin {{ $name }}-nodes.{{ .Release.Namespace }}.svc:9600 >/tmp/hub/ca.pem; do sleep 2; done
+until ironhub ca download --admin {{ include "ironhub.name" . }}-nodes.{{ .Release.Namespace }}.svc:9600 >/tmp/hub/ca.pem; do sleep 2; done
 {{- else }}
 cp {{ .Values.tls.privateAuthority | ternary "/etc/ironhub/ca/ca.crt" "/etc/ssl/certs/ca-certificates.crt" }} /tmp/hub/ca.pem
+{{- end }}
+{{- end }}
+
+{{/* Does not wait for the hub. It asks the first three nodes, because the others may have been removed. */}}
+{{- define "ironhub.tryAuthority" -}}
+{{- $name := include "ironhub.name" . -}}
+{{- if eq .Values.tls.source "hub" }}
+for node in 1 2 3; do
+  if ironhub ca download --admin {{ $name }}-$node.{{ $name }}-nodes.{{ .Release.Namespace }}.svc:9600 >/tmp/hub/ca.pem; then break; fi
+done
+{{- else }}
+{{- include "ironhub.getAuthority" . }} || true
 {{- end }}
 {{- end }}
 

@@ -85,7 +85,7 @@ containers:
         folder=${IRONHUB_BACKUP_TARGET%%\?*}
         token=${IRONHUB_BACKUP_TARGET#"$folder"}
         IRONHUB_BACKUP_TARGET=${folder%/}/${BACKUP_FILE:-}$token
-        exec ironhub backup restore --data-dir /var/lib/ironhub/data{{ if include "ironhub.findRestoreJob" $root | fromJson }} --replace{{ end }}
+        exec ironhub backup restore --data-dir /var/lib/ironhub/data{{ if $root.Values.restore.withoutEvents }} --without-events{{ end }}{{ if include "ironhub.findRestoreJob" $root | fromJson }} --replace{{ end }}
     env: []
     resources:
       {{- toYaml $root.Values.resources | nindent 6 }}

@@ -5,7 +5,7 @@
 {{- fail "image.repository: required, because no image is published yet; build one with `docker build`, and push it to your registry" -}}
 {{- end -}}
 {{- if and (not .persistence.enabled) (gt (int .replicas) 1) -}}
-{{- fail "persistence.enabled: must be true with replicas: 3, because a restarted node would lose its data" -}}
+{{- fail "persistence.enabled: must be true with several nodes, because a restarted node would lose its data" -}}
 {{- end -}}
 {{- if and .persistence.deleteWithRelease (not .persistence.enabled) -}}
 {{- fail "persistence.deleteWithRelease: requires persistence.enabled: true" -}}
@@ -31,8 +31,8 @@
 {{- end -}}
 {{- if .restore.enabled -}}
 {{- $claims := list -}}
-{{- range $node := list 1 2 3 -}}
-{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "ironhub.name" $) $node) -}}
+{{- range (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace "").items -}}
+{{- if regexMatch (printf "^data-%s-[0-9]+$" (include "ironhub.name" $)) .metadata.name -}}
 {{- $claims = append $claims .metadata.name -}}
 {{- end -}}
 {{- end -}}
@@ -148,7 +148,7 @@ workers sync_interval_ms console.hostname console.oidc.client_secret cluster.iso
 {{- if ne $existing.metadata.name (include "ironhub.name" $root) -}}
 {{- fail (printf "nameOverride: the hub has the name %s, which cannot be changed, because a new name means new volumes" $existing.metadata.name) -}}
 {{- end -}}
-{{- if gt (int $existing.spec.replicas) (int $root.Values.replicas) -}}
+{{- if and (gt (int $existing.spec.replicas) 1) (eq (int $root.Values.replicas) 1) -}}
 {{- fail (printf "replicas: the hub has %v nodes and cannot shrink to %v" $existing.spec.replicas $root.Values.replicas) -}}
 {{- end -}}
 {{- $hostname := include "ironhub.hostname" $root -}}

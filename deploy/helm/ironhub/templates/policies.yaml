@@ -5,7 +5,7 @@ metadata:
   {{- include "ironhub.metadata" (list . "" dict) | nindent 2 }}
 spec:
   maxUnavailable: 1
-  # A node that is not ready can be evicted only while the other two are ready, because it may belong to the majority.
+  # A node that is not ready can be evicted only while all others are ready, because it may belong to a majority.
   unhealthyPodEvictionPolicy: IfHealthyBudget
   selector:
     matchLabels:
