@@ -48,7 +48,7 @@ class Hub:
 
     def is_settled(self):
         time.sleep(0.3)
-        status = self.nodes[0].status()
+        status = all(node.ready() for node in self.nodes) and self.nodes[0].status()
         if not status or len(status["nodes"]) < len(self.nodes) or status["moves"]["replicas"]:
             return False
         leaders = [node["leaders"] for node in status["nodes"]]
