@@ -201,11 +201,13 @@ def join(options):
             "a move",
             120,
         )
-        load, moving, traffic = start_load(7200), time.monotonic(), network.count_bytes()
-        hub.settle(limit=7000)
+        load, moving, traffic = start_load(3600), time.monotonic(), network.count_bytes()
+        hub.settle(limit=3500)
         end, traffic = time.monotonic(), network.count_bytes() - traffic
         load.send_signal(signal.SIGINT)
-        during = json.loads(load.communicate()[0])
+        output, errors = load.communicate()
+        assert output, (load.returncode, errors)
+        during = json.loads(output)
         until(
             lambda: (
                 time.sleep(1) or sum(map(measure_events, hub.nodes[:3])) < stored - 0.5 * measure_events(hub.nodes[3])
