@@ -22,7 +22,7 @@ use crate::state::{PartitionRecords, ReplicatedState};
 const SHORT_SEGMENTS_MAX: u32 = 256;
 /// Most names in a list of expired or abandoned content. The next read finds the rest.
 const NAMES_MAX: usize = 10_000;
-/// Limits the threads and the memory of long reads, from whichever nodes they come.
+/// Limits the threads and the memory of long reads, for all requesting nodes together.
 static LONG_READS: Semaphore = Semaphore::const_new(16);
 
 /// A read of one partition.

@@ -29,7 +29,7 @@ pub enum NodeRole {
     Active,
     /// The operator removes it.
     Leaving,
-    /// It has been down for so long that other nodes replace it.
+    /// The node was down beyond the time limit. Other nodes take its replicas.
     Lost,
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::plan::{NodeRole, PlannedNode, PlannedPartition, REPLICAS, overlap};
 use crate::NodeId;
 
-/// The capacity of a node for incoming moves. A large replica takes all of it, and a small one takes 1.
+/// The capacity of a node for incoming moves. A large replica takes all slots, and a small replica takes one.
 const SLOTS: usize = 8;
 /// A replica is small if it moves within a fraction of a second.
 const SMALL_BYTES_MAX: u64 = 8 << 20;

@@ -112,7 +112,7 @@ def test_events_are_filtered_by_device_words_and_endpoint(hub):
     assert "nowhere" in cli(hub, "events", "--endpoint", "nowhere", expect=1).stderr
 
 
-@pytest.mark.skipif(os.environ.get("IRONHUB_SDK_NODES", "1") == "1", reason="needs three nodes")
+@pytest.mark.skipif(os.environ.get("IRONHUB_SDK_NODES", "1") == "1", reason="needs several nodes")
 def test_entries_remain_when_another_node_leads(hub, device):
     mosquitto(device, P=device.token(WRONG_KEY))
     [entry] = problems(hub, device.id)

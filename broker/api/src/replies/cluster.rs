@@ -143,7 +143,7 @@ pub struct NodeStatus {
     pub bytes: u64,
     /// The bytes of further replicas that it can take. 0 while it is down.
     pub room_bytes: u64,
-    /// It was down for so long that its replicas and files are rebuilt on other nodes.
+    /// The node was down for `cluster.replace_after_seconds`, so the hub rebuilds its data on other nodes.
     pub replaced: bool,
     /// While it is being removed: the step at which this is.
     #[serde(deserialize_with = "Option::deserialize")]

@@ -101,7 +101,7 @@ pub struct FileNode {
     pub host: String,
     /// It is leaving or lost. It gets no copies, but may still have some.
     pub is_retired: bool,
-    /// It has been down for so long that nobody waits for its copies.
+    /// The hub has replaced this node. If it does not answer, its copies count as lost.
     pub is_lost: bool,
 }
 

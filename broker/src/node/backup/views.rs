@@ -1,4 +1,4 @@
-//! The state of all partitions at the start of a backup, on whichever nodes they are.
+//! The state of all partitions at the start of a backup, read from this node and from other ones.
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};

@@ -90,7 +90,7 @@ pub(crate) struct NodeEntry {
     pub(crate) host: String,
     /// The operator removes it.
     pub(crate) is_leaving: bool,
-    /// It was down for so long that its data is rebuilt on other nodes.
+    /// The node was down for `cluster.replace_after_seconds`, so the hub rebuilds its data on other nodes.
     pub(crate) is_replaced: bool,
     /// Serial number that the node got when it joined with an empty disk.
     pub(crate) incarnation: u32,
