@@ -81,6 +81,8 @@ pub(crate) struct PeerPath {
     pub(crate) returned: Notify,
     /// Notified when the engine has a message for the peer, but not both of its connections.
     pub(crate) lacks_connections: Notify,
+    /// Notified when this node opens a stream or a Raft connection. The previous one may have ended because it lost large packets.
+    pub(crate) reconnects: Notify,
     /// The last attempt to connect for calls failed with [`LinkError::LargePackets`].
     pub(crate) loses_large_packets: AtomicBool,
 }
@@ -357,7 +359,7 @@ impl Connector {
         calls.set_connected(link, Arc::downgrade(&session));
         tokio::select! {
             () = link.wait_for_close() => BROKEN.to_owned(),
-            reason = link.keep_testing() => reason,
+            reason = link.keep_testing(&self.shared, &self.route.reconnects) => reason,
             () = session.cut.notified() => "heartbeats are not acknowledged".to_owned(),
             never = self.open_raft_connections(&session) => match never {},
         }

@@ -30,14 +30,16 @@ pub(crate) const DIAL_TIME: Duration = Duration::from_secs(1);
 /// The system ends a connection whose data is not acknowledged for this long, so that dropped packets are noticed.
 pub(crate) const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(1);
 /// Time without a frame after which a node sends an HTTP/2 ping. It finds peers whose system acknowledges data but whose
-/// process hangs. Longer than [`FULL_PACKET_INTERVAL`], so that the connection for calls needs no pings.
+/// process hangs. Longer than [`FULL_PACKET_INTERVAL`], so that the connections for calls of three nodes need no pings.
 pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// A peer that does not answer a ping for this long is disconnected. Longer than an election, because a busy machine
 /// must not lose its connections.
 pub(crate) const PING_TIME: Duration = Duration::from_secs(4);
 
-/// Interval in which the connection for calls carries a full packet in each direction.
+/// Interval in which a node exchanges a full packet with [`FULL_PACKET_PEERS`] peers, on average.
 pub(crate) const FULL_PACKET_INTERVAL: Duration = Duration::from_secs(1);
+/// With more peers, a node tests each of them less often, so that its traffic does not grow with the hub.
+pub(crate) const FULL_PACKET_PEERS: usize = 2;
 /// Most bytes for this test: a jumbo frame.
 pub(crate) const FULL_PACKET_BYTES_MAX: usize = 9000;
 /// Pause between two visits of an address in the join list, while no connected member is known to have it.

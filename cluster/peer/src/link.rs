@@ -13,9 +13,9 @@ use ironhub_cluster::partition::until_aligned;
 use ironhub_proto as proto;
 use rustls::{AlertDescription, CertificateError, ClientConfig};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tokio_rustls::{TlsConnector, client};
 use tonic::body::Body;
 use tower_service::Service;
@@ -23,7 +23,7 @@ use tower_service::Service;
 use crate::identity::NodeName;
 use crate::limits::{
     CALL_BYTES_MAX, CONNECT_TIME, DIAL_TIME, ENVELOPE_BYTES_MAX, FULL_PACKET_INTERVAL,
-    HEADERS_BYTES_MAX, PING_INTERVAL, PING_TIME, WINDOW_BYTES,
+    FULL_PACKET_PEERS, HEADERS_BYTES_MAX, PING_INTERVAL, PING_TIME, WINDOW_BYTES,
 };
 use crate::port::Shared;
 use crate::rpc::node_service_client::NodeServiceClient;
@@ -56,10 +56,13 @@ impl Link {
         self.client.clone().hello(self.full_hello.clone()).await.map(drop)
     }
 
-    /// Sends full packets regularly. Returns the reason when the connection has broken, or the process of the peer hangs.
-    pub(crate) async fn keep_testing(&self) -> String {
+    /// Sends full packets regularly, and whenever `suspicion` is notified. Returns the reason when the connection has broken, or
+    /// the process of the peer hangs.
+    pub(crate) async fn keep_testing(&self, shared: &Shared, suspicion: &Notify) -> String {
         loop {
-            sleep(until_aligned(FULL_PACKET_INTERVAL)).await;
+            let peers = shared.peers.read().len().max(1);
+            let interval = FULL_PACKET_INTERVAL * peers.div_ceil(FULL_PACKET_PEERS) as u32;
+            let _ = timeout(until_aligned(interval), suspicion.notified()).await;
             match timeout(PING_TIME, self.send_full_packet()).await {
                 Ok(Ok(())) => {}
                 Ok(Err(status)) => return cause(&status),
@@ -217,6 +220,9 @@ pub(crate) async fn connect_plain(
     expected: NodeName,
     protocol: &[u8],
 ) -> io::Result<client::TlsStream<TcpStream>> {
+    if let Some(peer) = shared.peers.read().get(&expected.node) {
+        peer.route.reconnects.notify_one();
+    }
     let mut config = ClientConfig::clone(&shared.tls().client);
     config.alpn_protocols = vec![protocol.to_vec()];
     let connect = async {
