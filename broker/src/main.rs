@@ -125,8 +125,7 @@ fn main() -> ExitCode {
         Command::Backup(args) => ironhub::backup::run(&args),
         Command::Client(command) => ironhub_cli::run(*command, |args| {
             Box::pin(async move {
-                let recovered = ironhub::node::recover(&args.data_dir, &args.partitions, args.yes);
-                recovered.await.map_err(|error| format!("{error:#}"))
+                ironhub::node::recover(args).await.map_err(|error| format!("{error:#}"))
             })
         }),
     }

@@ -73,6 +73,12 @@ class Machine(Node):
             flags[flags.index(f"--cluster-listen={former}:7400")] = f"--cluster-listen={address}:7400"
         self.flags = tuple(flags)
 
+    def join_through(self, machines):
+        """Replaces the join list. This takes effect at the next start."""
+        flags = list(self.flags)
+        flags[flags.index("--join") + 1] = ",".join(f"{machine.advertised}:7400" for machine in machines)
+        self.flags = tuple(flags)
+
     def measure_log(self):
         """Returns the bytes of the write-ahead log on the disk."""
         total = 0

@@ -160,7 +160,12 @@ pub async fn run_cluster(
             source.check_same_hub().await?;
             let rest = source.connection.rest()?;
             let is_paused = matches!(command, ClusterCommand::PauseMoves(_));
-            Ok(retry(async || rest.pause_moves(is_paused).await).await?)
+            retry(async || rest.pause_moves(is_paused).await).await?;
+            eprintln!(
+                "{}",
+                if is_paused { "paused all moves except repairs" } else { "resumed the moves" }
+            );
+            Ok(())
         }
         ClusterCommand::Recover(args) => recover::run(args, recover).await,
     }

@@ -117,7 +117,9 @@ impl Leader {
     {
         let ask = |node| {
             self.call(request(node)).map_err(|error| match error {
-                HubError::NoLeader { .. } => "it is not connected".to_owned(),
+                HubError::NoLeader { partition: PartitionId::System } => {
+                    "it is not connected".to_owned()
+                }
                 other => other.to_string(),
             })
         };

@@ -40,10 +40,9 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     loop {
         system.mark_unchanged();
         let before = cluster.overview().latest();
-        is_bridge = update_bridge(&cluster, is_bridge).await;
         let leader = cluster.replicas().leader();
         if leader != Some(cluster.node()) {
-            coordinator = Coordinator::default();
+            coordinator.follow(&cluster.overview().summary());
             cluster.overview().resign();
         }
         let summary = match leader {
@@ -62,6 +61,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
                 });
         quiet_rounds = if is_quiet { quiet_rounds.saturating_add(1) } else { 0 };
         adopt(&cluster, summary);
+        is_bridge = update_bridge(&cluster, is_bridge);
         // Not aligned: after a slow round, the next reports must still show the leaders that the balancer has moved.
         tokio::time::sleep(if is_waiting { ROUND / 5 } else { ROUND }).await;
         // Skip a round only if the leader, the system partition and the connections are unchanged too.
@@ -88,7 +88,7 @@ fn adopt(cluster: &Cluster, summary: Summary) {
     cluster.overview().set_summary(summary);
 }
 
-/// The memory of the system leader, since it leads.
+/// The memory of the system leader.
 #[derive(Default)]
 struct Coordinator {
     balancer: Balancer,
@@ -96,6 +96,12 @@ struct Coordinator {
 }
 
 impl Coordinator {
+    /// Forgets all that will be outdated when this node leads again.
+    fn follow(&mut self, summary: &Summary) {
+        self.balancer = Balancer::default();
+        self.planner.follow(summary, Instant::now());
+    }
+
     async fn lead(&mut self, cluster: &Cluster) -> Option<Summary> {
         // Before the list of members is read: a new leader may not have applied the newest one yet.
         cluster.replicas().system().ok()?.led_term()?;

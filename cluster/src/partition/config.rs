@@ -24,6 +24,8 @@ pub struct EngineConfig {
     /// the membership changes in its log. Writes that only the lost replicas had are lost. Set this only on the
     /// decision of an operator, and only until these groups have a leader.
     pub orphaned: Vec<GroupId>,
+    /// An orphaned group starts without data if its replica has never received any. Otherwise such a replica fails.
+    pub orphans_start_empty: bool,
     /// Version of the command set that this node writes; at most [`StateMachine::COMMANDS_VERSION`]. `None` is the
     /// newest. In a rolling upgrade the nodes keep the old version until all of them know the new one.
     ///
@@ -49,6 +51,7 @@ impl EngineConfig {
             run: 0,
             founders,
             orphaned: Vec::new(),
+            orphans_start_empty: false,
             commands_version: None,
             flush_bytes: FLUSH_BYTES,
             flush_ticks: FLUSH_TICKS,

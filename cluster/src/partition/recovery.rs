@@ -11,6 +11,8 @@ use crate::machine::{GroupId, NodeId, ReplicaId};
 /// must get a snapshot. If the log started at index 1, Raft would send it the log instead.
 const FIRST_INDEX: u64 = 5;
 const FIRST_TERM: u64 = 1;
+/// Terms that an orphaned group skips. Its lost replicas may have seen later terms, and must not count as newer if they return.
+const ORPHAN_TERM_GAP: u64 = 1_000_000;
 
 /// The state, hard state and log range with which a replica is opened.
 #[derive(Debug)]
@@ -57,6 +59,7 @@ impl Plan {
             return Err(ReplicaError::Inconsistent("this copy is not complete".into()));
         }
         self.applied.members = ConfState::from((vec![replica.0], Vec::new()));
+        self.hard_state.term += ORPHAN_TERM_GAP;
         Ok(self)
     }
 

@@ -142,6 +142,15 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             self.shared.state.write(&[allow_rolled_back_replica(id)])?;
         }
         let applied = Applied::load(id, &*self.shared.state)?;
+        if is_orphaned
+            && self.shared.config.orphans_start_empty
+            && applied.is_none()
+            && known.last_index == 0
+        {
+            let plan = Plan::bootstrap(&[]).make_only_voter(replica)?;
+            self.shared.state.write(&[plan.applied.put(id)])?;
+            return Ok(plan);
+        }
         let plan = recovery::restore(id, known, applied, &*self.shared.log)?;
         if is_orphaned { plan.make_only_voter(replica) } else { Ok(plan) }
     }

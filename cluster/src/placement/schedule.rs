@@ -37,6 +37,11 @@ pub enum Obstacle {
     /// See the message.
     #[error("the partition has no leader")]
     NoLeader,
+    /// The replica that moves is the leader.
+    #[error(
+        "no other replica can take the lead; their nodes are drained or behind, or have slow or full disks"
+    )]
+    NoSuccessor,
     /// The node is needed for the move, or the hub should not rebalance without it.
     #[error("node {0} is down")]
     NodeDown(NodeId),

@@ -328,7 +328,8 @@ impl ClusterStatus {
     }
 
     /// The connections above the mean, for each serving node that has clearly more than its share. The tolerance is a tenth, because
-    /// clients return to a random node.
+    /// clients return to a random node. In a large hub, one empty node hardly raises the share of the others. So there is no
+    /// tolerance while a node has less than three quarters of the mean.
     pub fn find_surplus(&self) -> BTreeMap<NodeId, usize> {
         let serving = self
             .nodes
@@ -339,7 +340,9 @@ impl ClusterStatus {
             .map(|node| node.connections)
             .sum::<usize>()
             .div_ceil(serving.clone().count().max(1));
-        let full = serving.filter(|node| node.connections > mean + mean / 10 + 1);
+        let has_idle = serving.clone().any(|node| node.connections + 1 < mean * 3 / 4);
+        let tolerance = if has_idle { 0 } else { mean / 10 + 1 };
+        let full = serving.filter(|node| node.connections > mean + tolerance);
         full.map(|node| (node.id, node.connections - mean)).collect()
     }
 
@@ -420,6 +423,8 @@ pub struct PartitionCopy {
     /// The term of that entry.
     pub term: u64,
     pub last_event: Option<UnixMs>,
+    /// The nodes that should have a copy, as far as this node knows. If it is not among them, theirs are probably newer.
+    pub nodes: Vec<NodeId>,
     /// Why the partition cannot continue with this copy.
     pub failure: Option<String>,
 }
@@ -427,6 +432,20 @@ pub struct PartitionCopy {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nodes_have_a_surplus_if_one_is_far_above_or_below_the_mean() {
+        for (last, surplus) in [(1000, 0), (1100, 0), (1200, 190), (800, 0), (0, 19 * 50)] {
+            let nodes = (1..=20).map(|id| NodeStatus {
+                id: NodeId(id),
+                state: NodeState::Up,
+                connections: if id == 20 { last } else { 1000 },
+                ..NodeStatus::default()
+            });
+            let hub = ClusterStatus { nodes: nodes.collect(), ..ClusterStatus::default() };
+            assert_eq!(hub.find_surplus().values().sum::<usize>(), surplus, "{last}");
+        }
+    }
 
     #[test]
     fn a_status_with_a_renamed_member_is_refused() {

@@ -11,12 +11,12 @@ use crate::{CommandError, progress_bar};
 
 /// Time for the last devices to connect again. Azure's SDKs wait up to 10 s.
 const RETURN_SECONDS: u64 = 12;
-/// Each round leaves the share of the surplus that returns to the full nodes.
-const ROUNDS_MAX: u32 = 10;
+/// With a load balancer that ignores the connections, an empty one of N nodes gets only an Nth of the devices that a round closes.
+const ROUNDS_PER_NODE: usize = 4;
 
 #[derive(Clone, Debug, Args)]
 pub struct RebalanceArgs {
-    /// Repeat it until no node has more than a tenth above the mean; exit with 1 if that is not reached
+    /// Repeat it until each node has about 75 to 110 % of the mean; exit with 1 if that is not reached
     #[arg(long)]
     pub wait: bool,
     /// Connections that each node closes per second
@@ -29,7 +29,7 @@ pub struct RebalanceArgs {
 pub(crate) async fn run(args: &RebalanceArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let mut before = retry(async || rest.cluster().await).await?;
-    for _ in 0..ROUNDS_MAX {
+    for _ in 0..ROUNDS_PER_NODE * before.nodes.len() {
         let round = retry(async || rest.rebalance_connections(args.rate).await).await?;
         if round.closing.is_empty() {
             eprintln!("no node has surplus connections of devices");

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 
 use clap::Args;
-use ironhub_api::replies::cluster::Recovery;
+use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_domain::ids::PartitionId;
 
 use crate::output::{format_time, join_ids, print_json, println};
@@ -26,6 +26,10 @@ Partition 5 is damaged on two nodes, and `ironhub cluster status` shows no leade
 third node, and start it again afterwards. The other nodes continue meanwhile:
   ironhub cluster recover --data-dir data --partition 5 --yes
 
+All three copies of partition 5 are lost. Start one of their nodes with an empty data directory and
+--join, stop it when it is ready, and give up the devices, events and files of this partition:
+  ironhub cluster recover --data-dir data --partition 5 --empty --yes
+
 Writes that only the lost copies had are lost. While two of three nodes can still start with their
 data, start them instead: then nothing is lost.";
 
@@ -38,6 +42,9 @@ pub struct RecoverArgs {
     /// Recover only this partition (system, 0, 1, ...), and keep the other nodes. Can be repeated
     #[arg(long = "partition", value_name = "P")]
     pub partitions: Vec<PartitionId>,
+    /// Start these partitions without their data, because all copies are lost
+    #[arg(long, requires = "partitions")]
+    pub empty: bool,
     /// Continue with this copy. Without this option, the command changes nothing
     #[arg(long)]
     pub yes: bool,
@@ -69,10 +76,19 @@ fn show(outcome: &Recovery) -> Result<(), CommandError> {
             copy.index.to_string(),
             copy.term.to_string(),
             format_time(copy.last_event),
+            join_ids(&copy.nodes, ", "),
         ]
     });
-    table::print(&["PARTITION", "INDEX", "TERM", "LAST EVENT"], rows)?;
+    table::print(&["PARTITION", "INDEX", "TERM", "LAST EVENT", "NODES"], rows)?;
     println("")?;
+    for PartitionCopy { name, index, nodes, .. } in &outcome.partitions {
+        if *index > 0 && !nodes.is_empty() && !nodes.contains(&outcome.node) {
+            println(&format!(
+                "The copies of partition {name} on nodes {} may be much newer. Use this one only if they are lost.",
+                join_ids(nodes, ", ")
+            ))?;
+        }
+    }
     println(&explanation(outcome))
 }
 

@@ -1,5 +1,6 @@
 //! `ironhub node remove` and `ironhub cluster resize`. The hub does the work, so both can be interrupted and repeated.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -68,7 +69,21 @@ pub(super) async fn remove(args: &RemoveArgs) -> Result<(), CommandError> {
         return Ok(());
     }
     let removal = retry(async || rest.remove_node(*node, args.force).await).await?;
+    if let Ok(hub) = status(source).await {
+        warn_of_lost_zone(&hub, *node);
+    }
     wait(source, &removal.leaving, args.timeout).await
+}
+
+fn warn_of_lost_zone(hub: &ClusterStatus, node: NodeId) {
+    let staying = hub.nodes.iter().filter(|other| other.id != node && other.removal.is_none());
+    let zones = BTreeSet::from_iter(staying.map(|other| &other.zone));
+    if zones.len() == 2 && hub.node(node).is_some_and(|own| !zones.contains(&own.zone)) {
+        eprintln!(
+            "warning: without node {node}, the hub has two zones, and survives the loss of neither. \
+             `ironhub node remove {node} --cancel` keeps the node"
+        );
+    }
 }
 
 pub(super) async fn resize(args: &ResizeArgs) -> Result<(), CommandError> {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use ironhub_api::replies::cluster::{MoveCause, MoveState, MoveStatus, Moves};
 use ironhub_cluster::placement::{self, Obstacle, ReplicaMove};
 
+use crate::node::replicas::placement::find_successor;
 use crate::node::replicas::survey::Survey;
 
 /// The time of a move apart from the copy of its data, in milliseconds. Several small moves run at the same time.
@@ -29,6 +30,12 @@ fn describe_move(survey: &Survey<'_>, planned: &ReplicaMove) -> MoveStatus {
     let partition = &survey.partitions[planned.partition + 1];
     let bytes = partition.lead().map_or(0, |(_, lead)| lead.bytes);
     let target = planned.to.and_then(|to| partition.replicas.get(&to));
+    // The leader cannot remove itself.
+    let staying =
+        Vec::from_iter(partition.voters().into_iter().filter(|node| *node != planned.from));
+    let lacks_successor = partition.leader() == Some(planned.from)
+        && find_successor(survey, partition, &staying).is_none();
+    let obstacle = planned.obstacle.or(lacks_successor.then_some(Obstacle::NoSuccessor));
     MoveStatus {
         partition: partition.id,
         from: planned.from,
@@ -39,14 +46,18 @@ fn describe_move(survey: &Survey<'_>, planned: &ReplicaMove) -> MoveStatus {
             placement::MoveCause::Spread => MoveCause::Spread,
             placement::MoveCause::Balance => MoveCause::Balance,
         },
-        state: match planned.obstacle {
+        state: match obstacle {
             None => MoveState::Running,
             Some(Obstacle::Queued | Obstacle::Settling) => MoveState::Queued,
             Some(
-                Obstacle::NoTarget | Obstacle::NoLeader | Obstacle::NodeDown(_) | Obstacle::Paused,
+                Obstacle::NoTarget
+                | Obstacle::NoLeader
+                | Obstacle::NoSuccessor
+                | Obstacle::NodeDown(_)
+                | Obstacle::Paused,
             ) => MoveState::Blocked,
         },
-        reason: planned.obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
+        reason: obstacle.map(|obstacle| obstacle.to_string()).unwrap_or_default(),
         bytes,
         copied_bytes: target.map_or(0, |replica| replica.fetched_bytes.min(bytes)),
     }

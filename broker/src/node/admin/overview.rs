@@ -3,7 +3,7 @@
 //! The complete status grows with the hub. So only the system leader has it all the time, and other nodes fetch it when somebody asks.
 //! They follow a [`Summary`] instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,6 +30,8 @@ pub(crate) struct Summary {
     pub(crate) has_leader: bool,
     /// The nodes that are not up.
     pub(crate) unusual: BTreeMap<NodeId, NodeState>,
+    /// The nodes that at least one other node cannot reach.
+    pub(crate) unreachable: BTreeSet<NodeId>,
     pub(crate) leaderless: Vec<PartitionId>,
     /// The partitions whose replicas on the node must catch up before it is ready, in ascending order. Empty if they are not known.
     pub(crate) expected: Vec<PartitionId>,
@@ -184,6 +186,7 @@ fn summarize(hub: &ClusterStatus) -> Summary {
     Summary {
         has_leader: true,
         unusual: unusual.map(|node| (node.id, node.state)).collect(),
+        unreachable: hub.nodes.iter().flat_map(|node| &node.unreachable).copied().collect(),
         leaderless: leaderless.map(|partition| partition.name).collect(),
         gauges: ClusterGauges {
             sharing_host: count_replicas_sharing_host(hub),

@@ -72,9 +72,7 @@ impl Facts {
                 let (staying, leaving): (Vec<NodeId>, _) =
                     hub.nodes.keys().partition(|node| **node <= last);
                 staying.into_iter().for_each(|node| keep(hub, node));
-                hub.removed
-                    .iter_mut()
-                    .for_each(|(node, removed)| removed.may_return = *node <= last);
+                hub.allow_returns(last);
                 let leaving = self.begin_removal(hub, leaving)?;
                 if count_zones(hub) < zones && !force {
                     return refuse(format!(
@@ -105,7 +103,7 @@ impl Facts {
         let left = hub.nodes.values().filter(|entry| entry.role() == NodeRole::Active).count();
         if left < REPLICAS {
             return refuse(format!(
-                "the hub needs {REPLICAS} nodes, and {left} would remain; add another node first. `ironhub node remove --force` removes a node that is lost for good"
+                "the hub needs {REPLICAS} nodes, and {left} would remain; add another node first. `ironhub node remove --force` works only for a node that is down"
             ));
         }
         let survey = Survey::new(hub, &self.reports, self.partitions);

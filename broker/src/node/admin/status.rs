@@ -59,7 +59,7 @@ fn describe_node(
             return "it is closing its connections".into();
         }
         find_removal_step(survey, table, id)
-            .unwrap_or_else(|| "it waits for running uploads".into())
+            .unwrap_or_else(|| "it waits a few seconds for uploads that may be running".into())
     });
     let down = NodeStatus {
         id,

@@ -61,8 +61,8 @@ pub(crate) struct Membership {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RemovedNode {
     incarnation: u32,
-    /// The operator wants its id again, so its process may join as a new node.
-    pub(crate) may_return: bool,
+    /// The operator wants its id again, so its process may join as a new node. This ends when a new node runs with the id.
+    may_return: bool,
 }
 
 mod clock_json {
@@ -134,23 +134,21 @@ impl Membership {
     pub(crate) fn admit(&mut self, request: &JoinRequest, is_up: bool) -> Result<bool, Refusal> {
         let node = request.node;
         let instance = hex::encode(request.instance);
+        let is_returning = request.purpose == Purpose::Return;
+        let may_return = self.removed.get(&node).is_some_and(|removed| removed.may_return);
         match self.nodes.get(&node) {
             Some(known) if known.instance == instance => return Ok(false),
-            _ if request.purpose == Purpose::Return
-                && !self.removed.get(&node).is_some_and(|removed| removed.may_return) =>
-            {
+            Some(_) if self.is_closing(node) => {
+                return Err(Refusal::Retry(format!("the removal of node {node} is ending")));
+            }
+            None if is_returning && !may_return => {
                 return Err(Refusal::Retry(format!(
                     "node {node} was removed; to add it again, run `ironhub cluster resize N` with an N that includes all nodes, or start it with an empty data directory"
                 )));
             }
-            Some(_) if self.is_closing(node) => {
-                return Err(Refusal::Retry(format!("the removal of node {node} is ending")));
-            }
-            Some(known)
-                if request.purpose == Purpose::Return && known.address != request.address =>
-            {
+            Some(known) if is_returning && (!may_return || known.address != request.address) => {
                 return Err(Refusal::Retry(format!(
-                    "node {node} was removed, and another machine has its id"
+                    "node {node} was removed, and a newer node has its id; start that one, or replace it by starting with an empty data directory"
                 )));
             }
             Some(known) if is_up => {
@@ -196,6 +194,15 @@ impl Membership {
         self.serial();
     }
 
+    /// Lets the removed nodes up to `last` join again as new nodes, and no others. Ids that are in use stay as they are.
+    pub(crate) fn allow_returns(&mut self, last: NodeId) {
+        for (node, removed) in &mut self.removed {
+            if self.nodes.get(node).is_none_or(|entry| entry.incarnation <= removed.incarnation) {
+                removed.may_return = *node <= last;
+            }
+        }
+    }
+
     pub(crate) fn is_removed(&self, node: NodeId, incarnation: u64) -> bool {
         self.removed.get(&node).is_some_and(|removed| incarnation <= removed.incarnation.into())
     }
@@ -231,7 +238,12 @@ impl Membership {
         let Some(entry) = self.nodes.get_mut(&node) else { return false };
         // The node must get its share of the leaders again.
         let had_pins = !std::mem::take(&mut self.pins).is_empty();
-        let changed = entry.address != address
+        // Otherwise an old copy of the removed node could displace this one during its next restart.
+        let has_returned = self.removed.get_mut(&node).is_some_and(|removed| {
+            removed.incarnation < entry.incarnation && std::mem::take(&mut removed.may_return)
+        });
+        let changed = has_returned
+            || entry.address != address
             || entry.zone != zone
             || entry.host != host
             || entry.draining
@@ -400,13 +412,18 @@ mod tests {
             Ok(true),
             "the operator has emptied its disk"
         );
-        hub.removed.get_mut(&NodeId(2)).unwrap().may_return = true;
+        hub.allow_returns(NodeId(2));
         assert_eq!(hub.admit(&returning, false), Ok(true));
         assert!(
             hub.is_removed(NodeId(2), 1)
                 && !hub.members().contains(NodeId(2), 1)
                 && !hub.is_closing(NodeId(2))
         );
+        let again = JoinRequest { instance: [8; 16], ..returning };
+        assert_eq!(hub.clone().admit(&again, false), Ok(true), "it was killed while it joined");
+        hub.announce(NodeId(2), &again.address, "", "");
+        hub.allow_returns(NodeId(2));
+        assert!(hub.admit(&again, false).is_err(), "an old copy displaces the new node");
     }
 
     #[test]

@@ -5,9 +5,11 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
+use ironhub_cli::cluster::recover::RecoverArgs;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
 use ironhub_cluster::placement::REPLICAS;
@@ -18,17 +20,19 @@ use ironhub_domain::partition::Stream;
 use super::identity::NodeFile;
 use super::membership::{Membership, store_membership, stored_membership};
 use crate::node::process::{data_dir, storage};
+use crate::node::replicas::table::PlacementTable;
 use crate::partition::{Partition, PartitionMachine, Watermarks};
 
-/// Makes the copies in `dir` the only ones of their partitions, if `carry_out` is set. Returns the position of each copy.
+/// Makes the copies in the data directory the only ones of their partitions, if `yes` is set. Returns the position of each copy.
 ///
 /// Without `partitions`, this node becomes the only one of the hub: the others can return only with empty data directories. With
 /// `partitions`, the hub keeps its nodes, and they get new copies of these partitions.
-pub async fn recover(
-    dir: &Path,
-    partitions: &[PartitionId],
-    carry_out: bool,
-) -> anyhow::Result<Recovery> {
+pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
+    let &RecoverArgs { data_dir: ref dir, ref partitions, empty, yes: carry_out, .. } = args;
+    anyhow::ensure!(
+        !empty || !partitions.contains(&PartitionId::System),
+        "the system partition cannot start empty; every node has a copy of it"
+    );
     check_user(dir)?;
     data_dir::open(dir)?;
     let _lock = storage::lock(dir)?;
@@ -38,26 +42,32 @@ pub async fn recover(
     let partitions = if is_whole_hub {
         PartitionId::all(node_file.partitions).collect()
     } else {
-        partitions.to_vec()
+        partitions.clone()
     };
     let damaged = store.damaged_groups().take();
-    let mut copies = Copies { node_file, log, store, partitions, damaged };
+    let mut copies = Copies { node_file, log, store, partitions, damaged, starts_empty: empty };
     if let Some(unknown) =
         copies.partitions.iter().find(|partition| !partition.exists(copies.node_file.partitions))
     {
         anyhow::bail!("the hub has no partition {unknown}");
     }
+    let mut found = copies.open(false, is_whole_hub).await?;
     let id = copies.node_file.node_id;
     let others: Vec<NodeId> =
         copies.membership()?.0.nodes.into_keys().filter(|node| *node != id).collect();
     anyhow::ensure!(!others.is_empty(), "the hub has no other nodes; start this one");
-    let mut found = copies.open(false, is_whole_hub).await?;
     let lacking = found.iter().filter(|copy| copy.index == 0).count();
     anyhow::ensure!(
         !is_whole_hub || others.len() < REPLICAS || lacking == 0,
         "this node has no copy of {lacking} partitions, so it cannot continue alone. Recover each partition that has lost its \
          majority on a node that has a copy, with --partition, or restore a backup"
     );
+    if let Some(copy) = found.iter().find(|copy| empty && copy.index > 0) {
+        anyhow::bail!(
+            "this node has data of partition {}; run the command without --empty",
+            copy.name
+        );
+    }
     if carry_out {
         // Nothing has changed yet, so the other nodes can still be repaired.
         if let Some(failure) = found[0].failure.as_ref().filter(|_| is_whole_hub) {
@@ -84,6 +94,8 @@ struct Copies {
     partitions: Vec<PartitionId>,
     /// The groups whose segment files were not complete when the store was opened.
     damaged: BTreeSet<GroupId>,
+    /// All data of the partitions is lost.
+    starts_empty: bool,
 }
 
 impl Copies {
@@ -107,15 +119,21 @@ impl Copies {
         config.engine.hub = self.node_file.hub()?;
         config.engine.incarnation = self.node_file.incarnation.into();
         if carry_out {
+            config.engine.orphans_start_empty = self.starts_empty;
             config.engine.orphaned =
                 self.partitions.iter().copied().map(PartitionId::group).collect();
         }
         let machines = PartitionMachine::create_all(count, &watermarks);
         let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
+        for partition in self.partitions.iter().chain([&PartitionId::System]) {
+            self.wait_for_replay(&node, partition.group()).await;
+        }
+        // A damaged table must not prevent the recovery.
+        let (table, _) = PlacementTable::load(&*self.store).unwrap_or_default();
         let mut copies = Vec::new();
         for (&name, (index, term)) in self.partitions.iter().zip(positions) {
             let partition = Partition::new(node.partition(name.group()));
-            let mut failure = failure(&partition.status());
+            let mut failure = failure(&partition.status(), self.starts_empty);
             if carry_out && failure.is_none() {
                 failure = partition.led().await.err().map(|error| error.to_string());
             }
@@ -125,7 +143,8 @@ impl Copies {
             }
             let events = watermarks.subscribe(name, Stream::BUILT_IN);
             let last_event = events.map(|log| log.borrow().last_enqueued).filter(|time| time.0 > 0);
-            copies.push(PartitionCopy { name, index, term, last_event, failure });
+            let nodes = table.wanted(name).to_vec();
+            copies.push(PartitionCopy { name, index, term, last_event, nodes, failure });
         }
         if carry_out && self.partitions.contains(&PartitionId::System) {
             let (mut membership, etag) = self.membership()?;
@@ -150,6 +169,18 @@ impl Copies {
         Ok(copies)
     }
 
+    /// After a crash, the newest committed writes are only in the log.
+    async fn wait_for_replay(&self, node: &Node<PartitionMachine>, group: GroupId) {
+        let log = self.log.group(group).unwrap_or_default();
+        let is_replaying = |status: GroupStatus| {
+            let is_stuck = status.failure.is_some() || status.stalled || status.fetching;
+            status.applied < log.hard_state.commit.min(log.last_index) && !is_stuck
+        };
+        while node.failure().is_none() && is_replaying(node.partition(group).status()) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// Index and term of the last entry in the log.
     fn position(&self, partition: PartitionId) -> (u64, u64) {
         let index = self.log.group(partition.group()).unwrap_or_default().last_index;
@@ -158,13 +189,16 @@ impl Copies {
 }
 
 /// Why a partition cannot continue with this copy.
-fn failure(status: &GroupStatus) -> Option<String> {
+fn failure(status: &GroupStatus, starts_empty: bool) -> Option<String> {
     match status.failure.as_deref() {
         // An old copy is better than none.
         Some(ReplicaError::RolledBack) => None,
         Some(failure) => Some(failure.to_string()),
         None if status.replica.is_none() => Some("this node has no copy".into()),
-        None if status.fetching || status.applied == 0 => Some("this copy is not complete".into()),
+        None if status.fetching => Some("this copy is not complete".into()),
+        None if status.applied == 0 && !starts_empty => Some(
+            "this copy is empty; if no node has another one, use --partition with --empty".into(),
+        ),
         None => None,
     }
 }

@@ -9,9 +9,8 @@ use ironhub_domain::ids::{NodeId, PartitionId};
 
 use super::survey::Survey;
 use super::table::PlacementTable;
-use crate::links::ask_all;
 use crate::node::cluster::Cluster;
-use crate::node::peers::calls::{GetReport, Report, TransferLeader};
+use crate::node::peers::calls::{Report, TransferLeader};
 use crate::{clock, metrics};
 
 /// Time for which a node must be fit before it gets leaders only to even out the load: when it is new, when it has returned,
@@ -138,15 +137,13 @@ impl History {
 
 /// Lets this node lead in spite of a slow disk while it is the bridge between nodes that cannot reach each other. Takes
 /// the previous result, and returns whether it is such a bridge.
-pub(crate) async fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
-    // Only the rare node with a bad disk needs the reports of the others.
+pub(crate) fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
     if !was_bridge && !cluster.replicas().statuses().iter().any(|(_, status)| status.reluctant) {
         return false;
     }
     let reachable = cluster.neighbors().list_steady(Some(true));
-    let reports = ask_all(reachable.clone(), |node| cluster.call(node, GetReport {})).await;
-    let mut missed = reports.replies.values().flat_map(|report| &report.unreachable);
-    let is_bridge = missed.any(|node| reachable.contains(node));
+    let is_bridge =
+        cluster.overview().summary().unreachable.iter().any(|node| reachable.contains(node));
     if cluster.replicas().set_bridge(is_bridge) { is_bridge } else { was_bridge }
 }
 

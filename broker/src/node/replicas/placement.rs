@@ -105,7 +105,7 @@ fn find_difference(
 }
 
 /// A node that would refuse the lead must not be offered it, because each attempt pauses the partition.
-fn find_successor(
+pub(crate) fn find_successor(
     survey: &Survey<'_>,
     partition: &PartitionSurvey<'_>,
     voters: &[NodeId],

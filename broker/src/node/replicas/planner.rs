@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use ironhub_api::replies::cluster::NodeState;
 use ironhub_cluster::placement::{
     Holds, NodeRole, PlannedNode, PlannedPartition, REPLICAS, ReplicaMove, find_lost, plan,
     plan_system, schedule,
@@ -14,6 +15,7 @@ use ironhub_domain::ids::{NodeId, PartitionId};
 
 use super::survey::{PartitionSurvey, Survey};
 use super::table::{DOCUMENT, PlacementTable};
+use crate::node::admin::overview::Summary;
 use crate::node::cluster::Cluster;
 use crate::node::members::membership::{Membership, store_document};
 
@@ -34,7 +36,7 @@ const UPLOAD_TIME: Duration = Duration::from_secs(10);
 /// Time in which a dismissed node closes its connections. One whose disk hangs never learns of its dismissal.
 const CLOSING_TIME: Duration = Duration::from_secs(60);
 
-/// The memory of the planner, since this node leads.
+/// The memory of the planner.
 #[derive(Default)]
 pub(crate) struct Planner {
     /// Whether each node answers, and since when.
@@ -48,6 +50,18 @@ pub(crate) struct Planner {
 }
 
 impl Planner {
+    /// Call it in each round in which this node does not lead. It keeps only the times since which nodes are down, so that a change of
+    /// the leader does not postpone their replacement.
+    pub(crate) fn follow(&mut self, summary: &Summary, now: Instant) {
+        let down = summary.unusual.iter().filter(|(_, state)| **state == NodeState::Down);
+        let presence = down.filter_map(|(node, _)| match self.presence.get(node) {
+            Some(&(false, since)) => Some((*node, (false, since))),
+            // Without a leader, this node itself may be cut off.
+            _ => summary.has_leader.then_some((*node, (false, now))),
+        });
+        *self = Self { presence: presence.collect(), ..Self::default() };
+    }
+
     /// Starts and cancels moves. Changes `table` only after it is stored. Returns the moves that remain.
     pub(crate) async fn step(
         &mut self,
@@ -259,6 +273,14 @@ pub(crate) fn find_removal_step(
     if let count @ 1.. = needed.count() {
         return Some(format!("{count} of its replicas have yet to move"));
     }
+    let mut staying =
+        survey.membership.nodes.iter().filter(|(_, entry)| entry.role() == NodeRole::Active);
+    if let Some((down, _)) = staying.clone().find(|(other, _)| !survey.reports.contains_key(other))
+    {
+        return Some(format!(
+            "node {down} is down, and may need its files; start node {down}, or remove it too"
+        ));
+    }
     // Only a leader knows that the last change of the voters is complete, and on the disks of their majority.
     let is_open = |partition: &&PartitionSurvey<'_>| {
         partition.lead().is_none_or(|(_, lead)| lead.is_changing)
@@ -271,16 +293,38 @@ pub(crate) fn find_removal_step(
     } else if has_data {
         return Some("it is deleting its replicas".into());
     }
-    let mut staying =
-        survey.membership.nodes.iter().filter(|(_, entry)| entry.role() == NodeRole::Active);
-    staying.find_map(|(other, _)| match survey.reports.get(other) {
-        None => Some(format!("node {other} is down, and may need its files")),
-        Some(report) if report.missing_files > 0 => Some(format!(
+    staying.find_map(|(other, _)| match survey.reports.get(other)? {
+        report if report.missing_files > 0 => Some(format!(
             "node {other} has yet to fetch {} files, and has room for {} MB",
             report.missing_files,
             report.file_room.max(0) / 1_000_000
         )),
-        Some(report) => (report.file_layout != survey.file_layout)
+        report => (report.file_layout != survey.file_layout)
             .then(|| format!("node {other} is looking for the files that it must fetch")),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_follower_remembers_since_when_the_leader_misses_a_node() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let mut planner = Planner::default();
+        for (now, has_leader, state, since) in [
+            (0, false, NodeState::Down, None),
+            (1, true, NodeState::Down, Some(1)),
+            (2, false, NodeState::Down, Some(1)),
+            (3, true, NodeState::Down, Some(1)),
+            (4, true, NodeState::Draining, None),
+            (5, true, NodeState::Down, Some(5)),
+        ] {
+            let unusual = BTreeMap::from([(NodeId(4), state)]);
+            planner.follow(&Summary { has_leader, unusual, ..Summary::default() }, at(now));
+            let expected = since.map(|since| (false, at(since)));
+            assert_eq!(planner.presence.get(&NodeId(4)), expected.as_ref(), "after {now} s");
+        }
+    }
 }
