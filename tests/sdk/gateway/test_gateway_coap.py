@@ -23,6 +23,7 @@ from waiting import LIMIT, freeze, until
 HUB = GatewayHub
 POST, CHANGED, CONTENT, UNAUTHORIZED, UNAVAILABLE = 2, 0x44, 0x45, 0x81, 0xA3
 ECHO = 252
+EMPTY_ACKNOWLEDGEMENT = b"\x60\x00"
 CONFIRMABLE, NON_CONFIRMABLE = 0x44, 0x54  # With a token of four bytes.
 
 
@@ -39,6 +40,16 @@ def coap_request(path, query=(), code=1, payload=b"", echo=None, number=258, kin
         message += bytes([header]) + extended + value
         last = option
     return message + (b"\xff" + payload if payload else b"")
+
+
+def receive_code(sender):
+    """Returns the code of the next response. A slow one follows an empty acknowledgement (RFC 7252 5.2.2)."""
+    while True:
+        response, adapter = sender.recvfrom(100)
+        if response[0] == CONFIRMABLE:
+            sender.sendto(EMPTY_ACKNOWLEDGEMENT + response[2:4], adapter)
+        if not response.startswith(EMPTY_ACKNOWLEDGEMENT):
+            return response[1]
 
 
 def coap_refusals():
@@ -123,7 +134,7 @@ def test_large_coap_datagrams_are_stored_completely(hub, device, coap):  # noqa:
                 coap_request([device.id, "telemetry"], [f"key={device.primary}"], POST, b"x" * size, number=size),
                 ("127.0.0.1", 5683),
             )
-            assert sender.recv(100)[1] == CHANGED
+            assert receive_code(sender) == CHANGED
     events = eventhub.wait_for(hub, device.id, 3)
     assert [len(eventhub.body(event)) for event in events] == [1, 6000, 60_000]
 
