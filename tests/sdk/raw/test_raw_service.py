@@ -274,6 +274,24 @@ async def test_feedback_format_and_outcomes(hub, device, second):
     await service.close()
 
 
+async def test_waiting_feedback_is_deleted_with_its_device(hub, device):
+    service = await Service.connect(hub)
+    deleted = hub.device(f"{device.id}-deleted")
+    await settled_messages(hub, service, deleted, [deleted.id])
+    link = await service.session.receiver(FEEDBACK, credit=1)
+    await feedback_of(link, deleted.id)
+    hub.registry.delete(deleted.id)
+    # This returns the batch to the head of the queue.
+    await service.close()
+    service = await Service.connect(hub)
+    await settled_messages(hub, service, device, [device.id])
+    link = await service.session.receiver(FEEDBACK, credit=1)
+    delivery = await feedback_of(link, deleted.id, device.id)
+    assert deleted.id not in [record["deviceId"] for record in json.loads(delivery.message.body)]
+    link.settle(delivery)
+    await service.close()
+
+
 async def test_feedback_of_a_lost_connection_is_delivered_to_another(hub, device):
     service, other = await Service.connect(hub), await Service.connect(hub)
     name = f"{device.id}-lost"
