@@ -71,7 +71,8 @@ def restore(cluster):
     cluster.uninstall()
     cluster.kubectl("delete", "secret/hub-credentials", "pvc/data-hub-1")
     assert "delete pvc data-hub-2 data-hub-3" in attempt("", check=False)
-    cluster.kubectl("delete", "pvc", "data-hub-2", "data-hub-3")
+    # Earlier steps may have left the volumes of removed nodes.
+    cluster.kubectl("delete", "pvc", "--ignore-not-found", *(f"data-hub-{node}" for node in range(2, 7)))
     assert "No such file" in attempt("missing.backup")
     follow(cluster, "operations/backup.md", "Then start the nodes", check=False)
     assert "restored" in attempt("")
