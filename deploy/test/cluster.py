@@ -372,13 +372,12 @@ def chosen_steps(options):
     """Returns the steps, each with the longest interruption of a device that is acceptable, in seconds."""
     steps = [
         ("grow to three nodes", grow, 30),
-        # Before the steps that change the pods: an upgrade without their values would restart the nodes.
-        ("resize: up and down", scaling.up_and_down, 10),
-        ("resize: timeout and rollback", scaling.interrupt, 10),
-        ("resize: kubectl scale by mistake", scaling.scale_by_mistake, 10),
         ("rolling upgrade", roll, 60),
         ("stuck upgrade", stuck_upgrade, 60),
         ("upgrade twice", upgrade_twice, 10),
+        ("resize: up and down", scaling.up_and_down, 10),
+        ("resize: timeout and rollback", scaling.interrupt, 10),
+        ("resize: kubectl scale by mistake", scaling.scale_by_mistake, 10),
         ("scale down", scale_down, 10),
         ("own certificate", own_certificate, 60),
         ("drain the host of the system leader", drain, 60),

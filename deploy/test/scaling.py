@@ -26,6 +26,9 @@ def settle(cluster, count):
 
 def up_and_down(cluster):
     """The second time, the nodes start with the volumes of the removed ones."""
+    # Removes the pod annotations of earlier steps. This restarts the nodes, which a resize must not do.
+    cluster.upgrade("--set", "replicas=3")
+    cluster.ready()
     for count in (6, 3, 6, 3):
         resize(cluster, count)
         yield
