@@ -141,6 +141,10 @@ impl FileHost for TestHost {
         }
     }
 
+    fn is_connected(&self, node: NodeId) -> bool {
+        matches!(self.state.links.lock().get(&node.0), Some(Link::Up(_) | Link::Hanging))
+    }
+
     fn find_shards(&self) -> BoxFuture<'_, Result<FileShards, BlobError>> {
         let used: BTreeSet<_> =
             self.state.records.lock().files.keys().map(|id| (id.partition(), id.shard())).collect();

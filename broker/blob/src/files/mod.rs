@@ -55,6 +55,8 @@ const REQUESTS_MAX: usize = 32;
 const READS_MAX: usize = 4;
 /// Most uploads that were acknowledged while a node is still receiving its copy. It fetches further ones later.
 const UNFINISHED_MAX: usize = 64;
+/// Even if only half of the keys have a quorum, these attempts fail once in four billion uploads.
+const KEY_ATTEMPTS_MAX: usize = 32;
 
 /// Returns the free disk space in bytes.
 pub type FreeSpace = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
@@ -63,6 +65,9 @@ pub type FreeSpace = Box<dyn Fn() -> io::Result<u64> + Send + Sync>;
 pub trait FileHost: Send + Sync + 'static {
     /// Calls [`Files::answer`] on another node. The time for it is limited.
     fn call(&self, node: NodeId, request: Bytes) -> BoxFuture<'_, Result<Bytes, String>>;
+
+    /// Whether this node has a connection to another one.
+    fn is_connected(&self, node: NodeId) -> bool;
 
     /// The partitions and [shards](FileId::shard) that have records of files.
     fn find_shards(&self) -> BoxFuture<'_, Result<FileShards, BlobError>>;
@@ -211,6 +216,22 @@ impl Files {
         let needed = self.layout.load().quorum();
         nodes.truncate(COPIES);
         (nodes, needed)
+    }
+
+    /// A random content key for a new file. If possible, a quorum of its nodes runs, so that uploads continue while several are down.
+    fn choose_key(&self) -> u64 {
+        let has_quorum = |key: &u64| {
+            let (nodes, needed) = self.place(*key);
+            nodes
+                .into_iter()
+                .filter(|node| *node == self.node || self.host.is_connected(*node))
+                .count()
+                >= needed
+        };
+        std::iter::repeat_with(rand::random)
+            .take(KEY_ATTEMPTS_MAX)
+            .find(has_quorum)
+            .unwrap_or_else(rand::random)
     }
 
     /// All nodes, beginning with those that store the files with this content key.

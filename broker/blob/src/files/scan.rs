@@ -34,6 +34,8 @@ struct Findings {
     records: usize,
     /// Their size.
     bytes: u64,
+    /// The size of those that belong on this node.
+    own_bytes: u64,
     /// The copies on this node.
     copies: usize,
     /// Copies that belong on other nodes, with their lengths.
@@ -70,6 +72,7 @@ impl Files {
             let mut upkeep = self.upkeep.lock();
             upkeep.scanned_layout = layout.fingerprint();
             upkeep.hub_bytes = found.bytes;
+            upkeep.own_bytes = found.own_bytes;
         }
         metrics::set_copies(found.copies as u64);
         let pause =
@@ -101,6 +104,7 @@ impl Files {
             };
             all.is_complete &= part.is_complete;
             all.bytes += part.bytes;
+            all.own_bytes += part.own_bytes;
             all.records += part.records;
             all.copies += part.copies;
             all.misplaced.extend(part.misplaced);
@@ -162,7 +166,9 @@ impl Files {
         };
         for (id, bytes) in records {
             found.bytes += bytes;
-            match (copies.remove(&id), self.belongs_here(id)) {
+            let belongs_here = self.belongs_here(id);
+            found.own_bytes += if belongs_here { bytes } else { 0 };
+            match (copies.remove(&id), belongs_here) {
                 (false, true) => drop(self.upkeep.lock().need(id)),
                 (true, false) => found.misplaced.push((id, bytes)),
                 _ => {}

@@ -236,6 +236,17 @@ async fn released_files_stay_while_a_backup_runs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn uploads_continue_while_two_of_five_nodes_are_down() {
+    let hub = Hub::new(5).await;
+    hub.set_link(3, Some(Link::Down));
+    hub.set_link(4, Some(Link::Down));
+    let content = generate(2 * CHUNK);
+    for number in 0..30 {
+        hub.put(&format!("file{number}"), &content).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn no_acknowledged_file_depends_on_leaving_nodes() {
     let hub = Hub::new(6).await;
     let content = generate(2 * CHUNK);

@@ -42,6 +42,8 @@ pub struct FilesReport {
     pub layout: u64,
     /// The size of all files of the hub at that time.
     pub hub_bytes: u64,
+    /// The size of those that belong on this node.
+    pub own_bytes: u64,
 }
 
 /// The work that waits on this node.
@@ -62,6 +64,7 @@ pub(super) struct Upkeep {
     /// See [`FilesReport::layout`].
     pub(super) scanned_layout: u64,
     pub(super) hub_bytes: u64,
+    pub(super) own_bytes: u64,
     /// The end of the first scan, even if it was not complete.
     pub(super) first_scan: Option<Instant>,
     /// The nodes that have missed changes, and must be told to scan.
@@ -185,6 +188,7 @@ impl Upkeep {
             lost,
             layout: self.scanned_layout,
             hub_bytes: self.hub_bytes,
+            own_bytes: self.own_bytes,
         })
     }
 }

@@ -57,7 +57,7 @@ pub(crate) struct FileWriter {
 impl FileWriter {
     /// Starts a file with at least `announced` bytes.
     pub(crate) fn new(files: &Arc<Files>, announced: u64) -> Result<Self, BlobError> {
-        let content_key = rand::random();
+        let content_key = files.choose_key();
         let (nodes, needed) = files.place(content_key);
         let mut copies = JoinSet::new();
         let mut queues = Vec::new();

@@ -109,6 +109,10 @@ impl FileHost for Host {
         })
     }
 
+    fn is_connected(&self, node: NodeId) -> bool {
+        self.neighbors.peers().is_ok_and(|peers| peers.is_connected(node))
+    }
+
     fn find_shards(&self) -> BoxFuture<'_, Result<FileShards, BlobError>> {
         self.ask(FindFileShards {})
     }
