@@ -55,6 +55,15 @@ def test_a_removal_says_why_it_waits_and_can_be_cancelled(campaign):
     cluster.until_whole("a cancelled removal")
 
 
+def test_the_removal_of_the_last_node_of_a_zone_prints_a_warning(campaign):
+    cluster = campaign.cluster
+    cluster.command("cluster", "pause-moves")
+    assert "two zones" in cluster.command("node", "remove", 3, "--timeout", "1s", check=False).stderr
+    cluster.command("node", "remove", 3, "--cancel")
+    cluster.command("cluster", "resume-moves")
+    cluster.until_whole("a cancelled removal")
+
+
 def test_a_removed_node_deletes_its_data_and_waits(campaign):
     cluster, machine = campaign.cluster, campaign.cluster.all[4]
 

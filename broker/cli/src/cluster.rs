@@ -256,11 +256,12 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             problems.push(format!("no node has an intact copy of {count} files; the log of node {id} names their blobs"));
         }
     }
-    if status.removed {
+    if status.removed.is_some() {
         problems.push("the node was removed from its hub".into());
     } else if nodes.is_empty() {
         problems.push("the node does not belong to a hub yet".into());
     }
+    let mut changing = Vec::new();
     for partition in &status.partitions {
         let PartitionStatus { name, replicas: voters, learners, .. } = partition;
         if partition.leader.is_none() {
@@ -276,7 +277,7 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             problems.push(format!("partition {name} does not have all its replicas"));
         } else if partition.changing || nodes.len() > 2 && *voters != partition.wanted {
             // Until the end of the change is on their disks, not every majority could continue after a crash.
-            problems.push(format!("partition {name} is still changing its replicas"));
+            changing.push(name);
         }
         for node in &partition.failed {
             let problem = "has stopped; the log of the node contains the reason";
@@ -286,6 +287,12 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
                 problems.push(format!("no other node has a copy of partition {name}: {advice}"));
             }
         }
+    }
+    if !changing.is_empty() {
+        problems.push(format!(
+            "the replicas of partition {} are still changing",
+            join_ids(changing, ", ")
+        ));
     }
     problems
 }

@@ -50,7 +50,7 @@ pub(super) fn describe() {
         Unit::Count,
         "1 if the other nodes have no room for the replicas of a lost node"
     );
-    describe_gauge!(BYTES, Unit::Bytes, "estimated size of the replicas on this node");
+    describe_gauge!(BYTES, Unit::Bytes, "estimated size of the replicas and files on this node");
     describe_gauge!(REPLICAS, Unit::Count, "replicas on this node");
     describe_gauge!(LEADING, Unit::Count, "replicas on this node that lead their partition");
     describe_gauge!(LEADERLESS, Unit::Count, "partitions without a leader, as this node knows");

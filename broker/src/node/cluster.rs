@@ -317,8 +317,9 @@ impl Cluster {
             missing_files: files.missing,
             lost_files: files.lost,
             has_hub: self.hub.link_entry.is_open(),
-            is_reluctant: statuses.iter().any(|(_, status)| status.reluctant)
-                || self.hub.condition.disk.check_telemetry().is_err(),
+            is_reluctant: statuses.iter().any(|(_, status)| status.reluctant),
+            file_bytes: files.own_bytes,
+            refuses_telemetry: self.hub.condition.disk.check_telemetry().is_err(),
             unsteady: self.neighbors.list_steady(None),
             unreachable: self.neighbors.list_steady(Some(false)),
             loses_large_packets: lossy,
@@ -353,6 +354,8 @@ fn report_replica(
         empty: replica.is_empty,
         term: status.leadership.term,
         applied: status.applied,
+        last_term: status.last_term,
+        last_index: status.last_index,
         leader: status.leadership.leader,
         voters: status.members.voters.iter().map(|voter| voter.0).collect(),
         learners: status

@@ -74,7 +74,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     // Bind first, so that an occupied port is reported immediately. Connections are accepted later.
     let listeners = Arc::new(Listeners::bind(&config.listeners)?);
     let (drain, draining) = tokio::sync::watch::channel(false);
-    let admin = Arc::new(Admin::new(is_removed));
+    let admin = Arc::new(Admin::new(is_removed.then_some(config.cluster.node_id)));
     let ready = admin.clone();
     let (status, leaderless) = (admin.clone(), admin.clone());
     listeners.serve_admin(Arc::new(AdminContext {

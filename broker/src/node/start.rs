@@ -8,7 +8,7 @@ use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::FLUSH_BYTES;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_domain::ids::PartitionId;
-use ironhub_peer::{ClusterPort, Identity, Member, Members, PortConfig};
+use ironhub_peer::{ClusterPort, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
 
@@ -118,11 +118,7 @@ fn start_port(
     members: watch::Receiver<Arc<Members>>,
 ) -> anyhow::Result<ClusterPort> {
     let port = PortConfig {
-        identity: Identity {
-            hub: cluster.members().hub(),
-            node: cluster.node(),
-            incarnation: node_file.incarnation.into(),
-        },
+        identity: node_file.identity()?,
         secrets: cluster.keys().watch_secrets(),
         members,
         address: identity::address(config, &socket)?,

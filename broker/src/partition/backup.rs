@@ -11,6 +11,7 @@ use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{IdentityId, PartitionId};
+use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{EventLog, RestoreTime, Stream, TrimMark};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
@@ -111,11 +112,11 @@ pub(crate) fn empty_event_logs(
 /// Raises every counter that clients see, so that no number or ETag is issued twice. Passes the changed rows to `write`.
 pub(crate) fn skip_lost_numbers(
     view: &dyn StateView,
-    partitions: u32,
+    partitions: &[PartitionId],
     time: RestoreTime,
     write: &mut dyn FnMut(&[Change]) -> Result<(), StorageError>,
 ) -> Result<(), StorageError> {
-    let devices = PartitionId::devices(partitions);
+    let devices = partitions.iter().copied().filter(|partition| *partition != SYSTEM);
     // Includes the logs that had no events in a partition yet.
     let mut streams = BTreeSet::from([Stream::BUILT_IN]);
     for partition in devices.clone() {
@@ -126,6 +127,13 @@ pub(crate) fn skip_lost_numbers(
             let mut log = view.read(&key)?.unwrap_or_default();
             log.skip_lost_numbers(time);
             write(&[put(key, &log)])?;
+        }
+        // After the recovery of a partition, the system leader still has its positions in these queues.
+        for kind in [NoticeKind::Feedback, NoticeKind::FileUpload] {
+            let key = keys::c2d::notice_counters(partition, kind);
+            let mut counters = view.read(&key)?.unwrap_or_default();
+            counters.next = time.raise_sequence(counters.next);
+            write(&[put(key, &counters)])?;
         }
         view.try_scan(&keys::devices_after(partition, None), |_, value| {
             let DeviceIdentity { id, created, .. } = decode(value)?;
@@ -139,6 +147,9 @@ pub(crate) fn skip_lost_numbers(
             write(&raise_identity(view, partition, &id, created, time)?)?;
             Ok(ControlFlow::Continue(()))
         })?;
+    }
+    if !partitions.contains(&SYSTEM) {
+        return Ok(());
     }
     let kind = DocumentKind::Configuration;
     for mut document in view.read_all::<Document>(&keys::documents(SYSTEM, kind))? {

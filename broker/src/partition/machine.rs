@@ -253,6 +253,7 @@ impl StateMachine for PartitionMachine {
         for (stream, log) in logs {
             *self.logs.get_mut(stream) = log;
         }
+        self.watermarks.clear_deleted(partition, |stream| self.logs.get(stream).is_some());
         self.on_commit();
         Ok(())
     }

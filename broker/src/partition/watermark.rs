@@ -125,6 +125,14 @@ impl Watermarks {
             .sum()
     }
 
+    /// Called by a state machine whose records were replaced. An endpoint may have been deleted while this node had no replica.
+    pub(super) fn clear_deleted(&self, partition: PartitionId, exists: impl Fn(Stream) -> bool) {
+        let Some(watermarks) = self.partitions.get(partition.index()) else { return };
+        for (_, log) in watermarks.others.lock().iter().filter(|(stream, _)| !exists(**stream)) {
+            publish_if_changed(log, EventLog::default());
+        }
+    }
+
     /// Called by the state machine when the state with these counters can be read.
     pub(super) fn publish(&self, partition: PartitionId, stream: Stream, log: EventLog) {
         let Some(watermarks) = self.partitions.get(partition.index()) else { return };

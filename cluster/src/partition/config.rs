@@ -24,6 +24,9 @@ pub struct EngineConfig {
     /// the membership changes in its log. Writes that only the lost replicas had are lost. Set this only on the
     /// decision of an operator, and only until these groups have a leader.
     pub orphaned: Vec<GroupId>,
+    /// The lowest term with which an orphaned group continues. It must be above the terms of its lost replicas, so that they do not
+    /// count as newer if they return.
+    pub orphan_term: u64,
     /// An orphaned group starts without data if its replica has never received any. Otherwise such a replica fails.
     pub orphans_start_empty: bool,
     /// Version of the command set that this node writes; at most [`StateMachine::COMMANDS_VERSION`]. `None` is the
@@ -51,6 +54,7 @@ impl EngineConfig {
             run: 0,
             founders,
             orphaned: Vec::new(),
+            orphan_term: 0,
             orphans_start_empty: false,
             commands_version: None,
             flush_bytes: FLUSH_BYTES,

@@ -319,6 +319,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             committed: raft.raft_log.committed,
             first_index: self.raft.store().start().index + 1,
             last_index: last,
+            last_term: self.raft.store().entry_term(last).unwrap_or_default(),
             members: Arc::clone(&self.members),
             lag,
             unsettled: self.unsettled_voters(),

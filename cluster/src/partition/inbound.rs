@@ -11,6 +11,7 @@ use super::engine::Engine;
 use super::fetching::Fetching;
 use super::group::Group;
 use super::limits::SNAPSHOT_OFFER_TICKS;
+use super::recovery::RECOVERY_TERMS_MIN;
 use super::rollback::NODES;
 use super::transport::{Envelope, MessageKind, Sender};
 use crate::machine::{NodeId, ReplicaId, StateMachine};
@@ -121,6 +122,12 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         // Term 0 marks local messages of Raft. Terms in the upper half of the range occur only because of a bug.
         if message.term == 0 || message.term > u64::MAX / 2 {
             return Err("impossible term");
+        }
+        // A reply would tell them the new term, with which two of them could depose the recovered leader.
+        if message.term + RECOVERY_TERMS_MIN < self.raft.raft.term
+            && !self.members.contains(ReplicaId(message.from))
+        {
+            return Err("it is from one of the replicas that a recovery has given up");
         }
         match message.get_msg_type() {
             MessageType::MsgAppend => {

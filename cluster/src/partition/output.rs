@@ -53,6 +53,8 @@ pub struct GroupStatus {
     pub first_index: u64,
     /// Last index that is in the log, durable or not.
     pub last_index: u64,
+    /// The term of that entry.
+    pub last_term: u64,
     /// The replicas.
     pub members: Arc<Membership>,
     /// On the leader: the number of entries that each other replica lacks, or `None` if it has not responded recently.

@@ -11,8 +11,10 @@ use crate::machine::{GroupId, NodeId, ReplicaId};
 /// must get a snapshot. If the log started at index 1, Raft would send it the log instead.
 const FIRST_INDEX: u64 = 5;
 const FIRST_TERM: u64 = 1;
-/// Terms that an orphaned group skips. Its lost replicas may have seen later terms, and must not count as newer if they return.
-const ORPHAN_TERM_GAP: u64 = 1_000_000;
+/// A former member that lags by more terms was given up in a [recovery](super::EngineConfig::orphan_term).
+pub(super) const RECOVERY_TERMS_MIN: u64 = 1_000;
+/// A recovery skips at least these terms, because the lost replicas may have held elections without this one.
+const ORPHAN_TERM_GAP: u64 = 10 * RECOVERY_TERMS_MIN;
 
 /// The state, hard state and log range with which a replica is opened.
 #[derive(Debug)]
@@ -54,12 +56,16 @@ impl Plan {
     }
 
     /// Makes this replica the only voter. It will commit all entries in its log, since some may have been acknowledged.
-    pub(super) fn make_only_voter(mut self, replica: ReplicaId) -> Result<Self, ReplicaError> {
+    pub(super) fn make_only_voter(
+        mut self,
+        replica: ReplicaId,
+        lowest_term: u64,
+    ) -> Result<Self, ReplicaError> {
         if self.applied.index == 0 || self.applied.is_partial {
             return Err(ReplicaError::Inconsistent("this copy is not complete".into()));
         }
         self.applied.members = ConfState::from((vec![replica.0], Vec::new()));
-        self.hard_state.term += ORPHAN_TERM_GAP;
+        self.hard_state.term = lowest_term.max(self.hard_state.term + ORPHAN_TERM_GAP);
         Ok(self)
     }
 

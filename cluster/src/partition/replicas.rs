@@ -135,6 +135,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         known: GroupLog,
     ) -> Result<Plan, ReplicaError> {
         let is_orphaned = self.shared.config.orphaned.contains(&id);
+        let orphan_term = self.shared.config.orphan_term;
         if self.rolled_back_replicas.get(&id) == Some(&replica) {
             if !is_orphaned {
                 return Err(ReplicaError::RolledBack);
@@ -147,12 +148,12 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             && applied.is_none()
             && known.last_index == 0
         {
-            let plan = Plan::bootstrap(&[]).make_only_voter(replica)?;
+            let plan = Plan::bootstrap(&[]).make_only_voter(replica, orphan_term)?;
             self.shared.state.write(&[plan.applied.put(id)])?;
             return Ok(plan);
         }
         let plan = recovery::restore(id, known, applied, &*self.shared.log)?;
-        if is_orphaned { plan.make_only_voter(replica) } else { Ok(plan) }
+        if is_orphaned { plan.make_only_voter(replica, orphan_term) } else { Ok(plan) }
     }
 
     /// Bootstraps a group if this node is a founder. The outer error stops the node, the inner one only the replica.

@@ -37,7 +37,7 @@ pub enum Obstacle {
     /// See the message.
     #[error("the partition has no leader")]
     NoLeader,
-    /// The replica that moves is the leader.
+    /// The replica that moves is the leader, and must hand over first. Only the status sets this: it does not stop a move.
     #[error(
         "no other replica can take the lead; their nodes are drained or behind, or have slow or full disks"
     )]

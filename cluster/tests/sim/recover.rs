@@ -85,3 +85,21 @@ fn old_copy_of_a_disk_continues_if_it_is_the_last_one() {
     until(&mut sim, "the survivor leads", Cluster::has_leaders);
     acknowledge(&mut sim, 3);
 }
+
+#[test]
+fn returning_replica_does_not_learn_the_term_of_a_recovery() {
+    let mut sim = cluster(1, SimOptions::default());
+    acknowledge(&mut sim, 5);
+    await_agreement(&mut sim);
+    let all: Vec<NodeId> = sim.node_ids().collect();
+    // A replay would store other members at old indexes, which the simulator takes for a divergence.
+    sim.store(all[0]).flush().unwrap();
+    all.iter().for_each(|node| sim.crash(*node, CrashKind::Kill));
+    sim.recover(all[0]).unwrap();
+    all[..2].iter().for_each(|node| sim.restart(*node).unwrap());
+    sim.run_for(10 * SECOND).unwrap();
+    for group in sim.groups() {
+        let term = |node| sim.status(node, group).unwrap().leadership.term;
+        assert!(term(all[1]) < term(all[0]));
+    }
+}

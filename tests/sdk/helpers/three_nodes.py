@@ -80,6 +80,7 @@ class ThreeNodes:
         self.data = Path(data)
         self.log = Path(log)
         self.ended = None
+        self.only = None
         # All nodes share the network of the tests, so that they can call the tests' servers on 127.0.0.1.
         counts = [int(count) for count in self.shape.split("+")]
         addresses = dict(enumerate(self.list_addresses(), 1))
@@ -167,9 +168,10 @@ class ThreeNodes:
 
     def use_one_node(self):
         """Sends all new connections to the node of `process`, for tests of the limits that each node has."""
-        leading = self.leading() if self.holders == self.nodes else self.nodes[-1]
+        self.only = None if self.holders == self.nodes else self.nodes[-1]
+        chosen = self.only or self.leading()
         for node in self.nodes:
-            if node is not leading:
+            if node is not chosen:
                 self.balancer.exclude(node.number)
 
     def alive(self):
@@ -177,8 +179,8 @@ class ThreeNodes:
 
     @property
     def process(self):
-        """The process of the leading node, or of the one that ended last."""
-        return (self.ended or self.leading()).process
+        """The process of the node that ended last, of the only one that clients use, or of the leading one."""
+        return (self.ended or self.only or self.leading()).process
 
     def leading(self):
         return until(

@@ -18,8 +18,9 @@ pub struct ClusterStatus<N = NodeStatus> {
     pub nodes: Vec<N>,
     /// The system partition comes first.
     pub partitions: Vec<PartitionStatus>,
-    /// The node that answers was removed from its hub.
-    pub removed: bool,
+    /// The id of the node that answers, if it was removed from its hub.
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub removed: Option<NodeId>,
     pub moves: Moves,
     /// Weaknesses of a hub that works, each with advice.
     pub warnings: Vec<String>,
@@ -95,6 +96,8 @@ impl MoveState {
 pub struct Removal {
     /// Those of the nodes in the request that are leaving, or have just been removed.
     pub leaving: Vec<NodeId>,
+    /// The removed nodes that may join again, if their processes still run.
+    pub returning: Vec<NodeId>,
 }
 
 /// `POST /cluster/connections/rebalance`.
@@ -139,7 +142,7 @@ pub struct NodeStatus {
     pub leaders: usize,
     /// The number of device partitions in which it votes.
     pub replicas: usize,
-    /// The estimated size of these replicas.
+    /// The estimated size of these replicas, and of its files.
     pub bytes: u64,
     /// The bytes of further replicas that it can take. 0 while it is down.
     pub room_bytes: u64,
@@ -321,7 +324,7 @@ impl ClusterStatus {
             .others(node)
             .filter(|other| !other.replaced && (!has_zones || other.zone != own.zone));
         let lacking = sharing.filter(|other| {
-            other.fetching_files || other.missing_files > 0 || other.state == NodeState::Down
+            other.fetching_files || other.missing_files > 0 || !staying.contains(&other.id)
         });
         (lacking.count() >= 2.min(self.nodes.len() - 1))
             .then(|| format!("node {node} may have the only copies of some files"))
@@ -412,6 +415,10 @@ pub struct Recovery {
     /// False if nothing was changed.
     pub recovered: bool,
     pub partitions: Vec<PartitionCopy>,
+    /// Why the recovery is refused: one text for each partition of which a running node has a better copy.
+    pub objections: Vec<String>,
+    /// The nodes that could not be asked for their copies.
+    pub missing_nodes: Vec<super::MissingNode>,
 }
 
 /// The copy of a partition on a stopped node.

@@ -11,7 +11,7 @@ use crate::{CommandError, progress_bar};
 
 /// Time for the last devices to connect again. Azure's SDKs wait up to 10 s.
 const RETURN_SECONDS: u64 = 12;
-/// With a load balancer that ignores the connections, an empty one of N nodes gets only an Nth of the devices that a round closes.
+/// A larger hub needs more rounds: with N nodes, a round-robin load balancer sends only 1/N of the closed connections to a new node.
 const ROUNDS_PER_NODE: usize = 4;
 
 #[derive(Clone, Debug, Args)]

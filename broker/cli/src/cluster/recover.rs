@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 
 use clap::Args;
+use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_domain::ids::PartitionId;
 
@@ -30,6 +31,9 @@ All three copies of partition 5 are lost. Start one of their nodes with an empty
 --join, stop it when it is ready, and give up the devices, events and files of this partition:
   ironhub cluster recover --data-dir data --partition 5 --empty --yes
 
+With --partition, the hub deletes all other copies. The command therefore asks the running nodes
+first, and refuses if one has a better copy. Start all nodes that still have their data before it.
+
 Writes that only the lost copies had are lost. While two of three nodes can still start with their
 data, start them instead: then nothing is lost.";
 
@@ -45,6 +49,9 @@ pub struct RecoverArgs {
     /// Start these partitions without their data, because all copies are lost
     #[arg(long, requires = "partitions")]
     pub empty: bool,
+    /// Do not ask the other nodes for their copies. The hub deletes them even if they are newer
+    #[arg(long, requires = "partitions")]
+    pub force: bool,
     /// Continue with this copy. Without this option, the command changes nothing
     #[arg(long)]
     pub yes: bool,
@@ -60,6 +67,7 @@ pub(super) async fn run(args: &RecoverArgs, recover: RecoverNode) -> Result<(), 
     } else {
         show(&outcome)?;
     }
+    super::refuse(outcome.objections)?;
     let unusable = outcome.partitions.iter().filter_map(|copy| {
         let (name, failure) = (copy.name, copy.failure.as_ref()?);
         Some(format!(
@@ -81,13 +89,23 @@ fn show(outcome: &Recovery) -> Result<(), CommandError> {
     });
     table::print(&["PARTITION", "INDEX", "TERM", "LAST EVENT", "NODES"], rows)?;
     println("")?;
-    for PartitionCopy { name, index, nodes, .. } in &outcome.partitions {
-        if *index > 0 && !nodes.is_empty() && !nodes.contains(&outcome.node) {
+    let is_unusable =
+        !outcome.recovered && outcome.partitions.iter().all(|copy| copy.failure.is_some());
+    if is_unusable || !outcome.objections.is_empty() {
+        return println("Nothing has been changed.");
+    }
+    for PartitionCopy { name, index, nodes, failure, .. } in &outcome.partitions {
+        if *index == 0 && failure.is_none() {
+            println(&format!("Partition {name} starts without its devices, events and files."))?;
+        } else if *index > 0 && !nodes.is_empty() && !nodes.contains(&outcome.node) {
             println(&format!(
                 "The copies of partition {name} on nodes {} may be much newer. Use this one only if they are lost.",
                 join_ids(nodes, ", ")
             ))?;
         }
+    }
+    for MissingNode { node, reason } in &outcome.missing_nodes {
+        println(&format!("Node {node} may have a newer copy, but does not answer ({reason})."))?;
     }
     println(&explanation(outcome))
 }
@@ -96,7 +114,7 @@ fn explanation(outcome: &Recovery) -> String {
     let Recovery { node, lost_nodes, .. } = outcome;
     let missing = "Later writes that the hub acknowledged may be missing: messages, devices, twins and settings.";
     let others = match lost_nodes[..] {
-        [] => "The other nodes get new copies of these partitions.".to_owned(),
+        [] => "The other nodes delete their copies of these partitions, also if they return later, and get new copies.".to_owned(),
         _ => format!(
             "Node {} can return only with an empty data directory. Delete the old data, and never start it again: \
              together, the old nodes would be a second hub.",
@@ -116,7 +134,6 @@ fn explanation(outcome: &Recovery) -> String {
 
 #[cfg(test)]
 mod tests {
-
     use ironhub_domain::ids::NodeId;
 
     use super::*;
@@ -132,7 +149,7 @@ mod tests {
                 node: NodeId(1),
                 lost_nodes: lost.into_iter().map(NodeId).collect(),
                 recovered,
-                partitions: Vec::new(),
+                ..Recovery::default()
             };
             let text = explanation(&outcome);
             assert!(expected.iter().all(|part| text.contains(part)), "{text}");

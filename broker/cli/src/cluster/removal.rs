@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::{HumanBytes, HumanDuration, ProgressBar};
-use ironhub_api::replies::cluster::{ClusterStatus, MoveState, MoveStatus};
+use ironhub_api::replies::cluster::{ClusterStatus, MoveState, MoveStatus, Removal};
 use ironhub_client::retry;
 use ironhub_domain::ids::NodeId;
 
@@ -92,13 +92,16 @@ pub(super) async fn resize(args: &ResizeArgs) -> Result<(), CommandError> {
         let rest = args.source.connection.rest()?;
         Ok::<_, CommandError>(retry(async || rest.resize(args.last, args.force).await).await?)
     };
-    let leaving = match begin.await {
+    let Removal { leaving, returning } = match begin.await {
         Err(error) if !is_refusal(&error) && has_no_further_hosts(args).await => {
             eprintln!("the hub does not answer ({error}), but no node above {} exists", args.last);
             return Ok(());
         }
-        removal => removal?.leaving,
+        removal => removal?,
     };
+    if !returning.is_empty() {
+        eprintln!("the removed node {} may join again", join_ids(&returning, ", "));
+    }
     if leaving.is_empty() {
         eprintln!("the hub has no node above {}", args.last);
     } else if args.wait {
@@ -156,9 +159,14 @@ async fn wait(
                     )));
                 }
             }
-            Ok(hub) if hub.removed && (is_ending || nodes.len() == 1) => break,
+            Ok(hub)
+                if hub.removed.is_some_and(|node| nodes.contains(&node))
+                    && (is_ending || nodes.len() == 1) =>
+            {
+                break;
+            }
             Err(error) if confirmed.elapsed() > PATIENCE => return Err(error),
-            Ok(hub) if hub.removed => {
+            Ok(hub) if hub.removed.is_some() => {
                 return Err(CommandError::Refused(
                     "the node that answers was removed; repeat this command on another one".into(),
                 ));

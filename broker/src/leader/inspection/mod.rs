@@ -102,7 +102,11 @@ impl Inspector<'_> {
                 self.leader.event_logs().find_backlog(partition, stream, next).await?;
             Ok(Position { waiting: log.count_from(next), oldest, ..position })
         });
-        measured.buffered(BACKLOGS_AT_ONCE).try_collect().await
+        // The status names the partitions without a leader. They must not hide the positions in all others.
+        let measured = measured.buffered(BACKLOGS_AT_ONCE).filter(|position| {
+            ready(partition.is_some() || !matches!(position, Err(HubError::NoLeader { .. })))
+        });
+        measured.try_collect().await
     }
 
     /// The name, the event log and the kind of each endpoint. The built-in one comes first.

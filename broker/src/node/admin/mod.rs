@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ironhub_api::replies::cluster::ClusterStatus;
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::ids::PartitionId;
 
 use super::cluster::Cluster;
@@ -27,22 +28,22 @@ const REPAIR_TIME: Duration = Duration::from_secs(4);
 #[derive(Default)]
 pub(crate) struct Admin {
     pub(super) cluster: OnceLock<Arc<Cluster>>,
-    /// The node has started after its removal.
-    was_removed: bool,
+    /// The id of the node, if it has started after its removal.
+    removed: Option<NodeId>,
     has_caught_up: AtomicBool,
     /// Set by [`announce`](super::tasks::announce).
     pub(super) may_be_ready: Arc<AtomicBool>,
 }
 
 impl Admin {
-    pub(super) fn new(was_removed: bool) -> Self {
-        Self { was_removed, ..Self::default() }
+    pub(super) fn new(removed: Option<NodeId>) -> Self {
+        Self { removed, ..Self::default() }
     }
 
     /// The reasons for which the node is not ready.
     pub(super) fn not_ready(&self) -> Vec<String> {
         let Some(cluster) = self.cluster.get() else {
-            let reason = if self.was_removed {
+            let reason = if self.removed.is_some() {
                 "the node was removed from its hub"
             } else {
                 "the node has not joined its hub yet"
@@ -87,7 +88,7 @@ impl Admin {
     pub(super) async fn status(self: Arc<Self>) -> ClusterStatus {
         match self.cluster.get() {
             Some(cluster) => cluster.current_status().await,
-            None => ClusterStatus { removed: self.was_removed, ..ClusterStatus::default() },
+            None => ClusterStatus { removed: self.removed, ..ClusterStatus::default() },
         }
     }
 

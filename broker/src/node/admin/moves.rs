@@ -30,10 +30,11 @@ fn describe_move(survey: &Survey<'_>, planned: &ReplicaMove) -> MoveStatus {
     let partition = &survey.partitions[planned.partition + 1];
     let bytes = partition.lead().map_or(0, |(_, lead)| lead.bytes);
     let target = planned.to.and_then(|to| partition.replicas.get(&to));
-    // The leader cannot remove itself.
+    // The leader cannot remove itself. This matters only when the copy is complete.
     let staying =
         Vec::from_iter(partition.voters().into_iter().filter(|node| *node != planned.from));
     let lacks_successor = partition.leader() == Some(planned.from)
+        && target.is_some_and(|replica| replica.applied > 0)
         && find_successor(survey, partition, &staying).is_none();
     let obstacle = planned.obstacle.or(lacks_successor.then_some(Obstacle::NoSuccessor));
     MoveStatus {

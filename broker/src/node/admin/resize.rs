@@ -31,8 +31,8 @@ pub(super) async fn apply(cluster: &Cluster, change: Resize) -> Result<Removal, 
         leaving = facts.apply(hub, change)?;
         Ok(*hub != before)
     });
-    stored.await?;
-    Ok(Removal { leaving })
+    let returning = stored.await?.list_returning();
+    Ok(Removal { leaving, returning })
 }
 
 /// The state of the hub on which a decision depends.
@@ -132,15 +132,19 @@ impl Facts {
     fn remove_lost(&self, hub: &mut Membership, node: NodeId) -> Result<Vec<NodeId>, HubError> {
         for partition in Survey::new(hub, &self.reports, self.partitions).partitions {
             let (id, voters) = (partition.id, partition.voters());
-            let running =
-                voters.iter().filter(|voter| partition.has_member_on(**voter, false)).count();
-            if (voters.contains(&node) || self.table.wanted(id).contains(&node))
-                && 2 * running <= voters.len()
-            {
+            if !voters.contains(&node) && !self.table.wanted(id).contains(&node) {
+                continue;
+            }
+            let intact = voters.iter().filter(|voter| {
+                partition.has_member_on(**voter, false) && !partition.replicas[voter].failed
+            });
+            if 2 * intact.count() <= voters.len() {
                 return refuse(format!(
                     "partition {id} has no majority without node {node}; start its other nodes, or run `ironhub cluster recover --partition {id}` first"
                 ));
             }
+            // During a change of the voters, the former ones need a majority, too. Only a leader proves it.
+            partition.lead().ok_or(HubError::NoLeader { partition: id })?;
         }
         hub.remove(node);
         Ok(vec![node])
@@ -156,4 +160,40 @@ fn keep(hub: &mut Membership, node: NodeId) {
 fn count_zones(hub: &Membership) -> usize {
     let active = hub.nodes.values().filter(|entry| entry.role() == NodeRole::Active);
     BTreeSet::from_iter(active.map(|entry| &entry.zone)).len()
+}
+
+#[cfg(test)]
+mod tests {
+    use ironhub_cluster::ReplicaId;
+    use ironhub_domain::ids::PartitionId;
+
+    use super::*;
+    use crate::node::peers::calls::{LeadReport, ReplicaReport};
+
+    #[test]
+    fn a_forced_removal_needs_a_leader_and_a_majority_of_intact_replicas() {
+        let voters = [1, 2, 3].map(|node| ReplicaId::first(NodeId(node)).0);
+        for (has_leader, has_failed, is_removed) in
+            [(true, false, true), (true, true, false), (false, false, false)]
+        {
+            let report = |replica, lead: bool, failed| {
+                let (partition, lead) = (PartitionId::System, lead.then(LeadReport::default));
+                let copy = ReplicaReport {
+                    partition,
+                    replica,
+                    lead,
+                    failed,
+                    voters: voters.into(),
+                    ..Default::default()
+                };
+                (ReplicaId(replica).node(), Report { replicas: vec![copy], ..Report::default() })
+            };
+            let reports =
+                [report(voters[1], has_leader, false), report(voters[2], false, has_failed)].into();
+            let facts =
+                Facts { reports, table: PlacementTable::default(), partitions: 0, file_bytes: 0 };
+            let mut hub = Membership::of_founder(NodeId(1), String::new(), String::new());
+            assert_eq!(facts.remove_lost(&mut hub, NodeId(1)).is_ok(), is_removed);
+        }
+    }
 }

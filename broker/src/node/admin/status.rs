@@ -91,6 +91,7 @@ fn describe_node(
         stop_turn: if report.stopping { Some(0) } else { down.stop_turn },
         version: Some(report.version.clone()),
         connections: report.connections,
+        bytes: down.bytes + report.file_bytes,
         room_bytes: survey.room(id).unwrap_or(0),
         unreachable: report.unreachable.iter().copied().collect(),
         loses_large_packets: report.loses_large_packets.iter().copied().collect(),

@@ -27,12 +27,12 @@ pub(super) fn list(hub: &ClusterStatus) -> Vec<String> {
         ));
     }
     if !has_spare_room(hub) {
-        warnings.push("the other nodes have no room for the replicas of a lost node; add nodes or disk space, or shorten the retention".into());
+        warnings.push("the other nodes have no room for the data of a lost node; add nodes or disk space, or shorten the retention".into());
     }
     warnings
 }
 
-/// Whether the replicas of any one node could be rebuilt on the others, in its zone if each of three zones has several nodes.
+/// Whether the replicas and files of any one node could be rebuilt on the others, in its zone if each of three zones has several nodes.
 pub(super) fn has_spare_room(hub: &ClusterStatus) -> bool {
     let zones = Vec::from_iter(group_by_zone(hub).into_values());
     let all = zones.concat();

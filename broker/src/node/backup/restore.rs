@@ -161,7 +161,7 @@ impl Restore {
         }
         backup::skip_lost_numbers(
             &*self.store.view()?,
-            partitions,
+            &Vec::from_iter(PartitionId::all(partitions)),
             RestoreTime(now),
             &mut |changes| self.write(changes),
         )?;

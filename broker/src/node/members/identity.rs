@@ -12,7 +12,7 @@ use ironhub_domain::auth::connection_host;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, Purpose, find_hub};
-use ironhub_peer::{Member, Members};
+use ironhub_peer::{Identity, Member, Members};
 use serde::{Deserialize, Serialize};
 
 use super::membership::{Membership, hub_id};
@@ -345,6 +345,10 @@ impl NodeFile {
 
     pub(crate) fn hub(&self) -> anyhow::Result<HubId> {
         hub_id(&self.hub).context("node.json contains an invalid hub id; restore the file")
+    }
+
+    pub(crate) fn identity(&self) -> anyhow::Result<Identity> {
+        Ok(Identity { hub: self.hub()?, node: self.node_id, incarnation: self.incarnation.into() })
     }
 
     /// Whether this node creates the hub. Its replicas then begin without data.

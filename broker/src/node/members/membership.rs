@@ -203,6 +203,14 @@ impl Membership {
         }
     }
 
+    pub(crate) fn list_returning(&self) -> Vec<NodeId> {
+        self.removed
+            .iter()
+            .filter(|(_, removed)| removed.may_return)
+            .map(|(node, _)| *node)
+            .collect()
+    }
+
     pub(crate) fn is_removed(&self, node: NodeId, incarnation: u64) -> bool {
         self.removed.get(&node).is_some_and(|removed| incarnation <= removed.incarnation.into())
     }
@@ -423,7 +431,7 @@ mod tests {
         assert_eq!(hub.clone().admit(&again, false), Ok(true), "it was killed while it joined");
         hub.announce(NodeId(2), &again.address, "", "");
         hub.allow_returns(NodeId(2));
-        assert!(hub.admit(&again, false).is_err(), "an old copy displaces the new node");
+        assert!(hub.admit(&again, false).is_err(), "an old copy must not displace the new node");
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 pub(super) mod identity;
 pub(super) mod membership;
+mod other_copies;
 pub(super) mod recover;
 pub(super) mod removal;
 pub(super) mod timekeeping;

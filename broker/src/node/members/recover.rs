@@ -15,20 +15,23 @@ use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, Replica
 use ironhub_cluster::placement::REPLICAS;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
-use ironhub_domain::partition::Stream;
+use ironhub_domain::partition::{RestoreTime, Stream};
 
 use super::identity::NodeFile;
 use super::membership::{Membership, store_membership, stored_membership};
+use super::other_copies;
+use crate::clock;
 use crate::node::process::{data_dir, storage};
 use crate::node::replicas::table::PlacementTable;
-use crate::partition::{Partition, PartitionMachine, Watermarks};
+use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
 
 /// Makes the copies in the data directory the only ones of their partitions, if `yes` is set. Returns the position of each copy.
 ///
 /// Without `partitions`, this node becomes the only one of the hub: the others can return only with empty data directories. With
-/// `partitions`, the hub keeps its nodes, and they get new copies of these partitions.
+/// `partitions`, the hub keeps its nodes, and they get new copies of these partitions. Unless `force` is set, nothing changes if a
+/// running node has a better copy.
 pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
-    let &RecoverArgs { data_dir: ref dir, ref partitions, empty, yes: carry_out, .. } = args;
+    let &RecoverArgs { data_dir: ref dir, ref partitions, empty, yes, force, .. } = args;
     anyhow::ensure!(
         !empty || !partitions.contains(&PartitionId::System),
         "the system partition cannot start empty; every node has a copy of it"
@@ -37,6 +40,7 @@ pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
     data_dir::open(dir)?;
     let _lock = storage::lock(dir)?;
     let node_file = NodeFile::load(dir)?;
+    anyhow::ensure!(node_file.has_others(), "the hub has no other nodes; start this one");
     let (log, store) = storage::open(dir)?;
     let is_whole_hub = partitions.is_empty();
     let partitions = if is_whole_hub {
@@ -68,7 +72,21 @@ pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
             copy.name
         );
     }
-    if carry_out {
+    let mut outcome = Recovery { node: id, ..Recovery::default() };
+    if is_whole_hub {
+        outcome.lost_nodes = others;
+    } else if !force {
+        let reports = other_copies::fetch_reports(dir, &copies.node_file).await;
+        let reports =
+            reports.context("cannot ask the other nodes for their copies; --force skips this")?;
+        let objections =
+            found.iter().filter_map(|copy| other_copies::find_objection(copy, &reports));
+        outcome.objections = objections.collect();
+        outcome.missing_nodes = reports.missing;
+    }
+    let has_copy = found.iter().any(|copy| copy.index > 0 || copy.failure.is_none());
+    outcome.recovered = yes && has_copy && outcome.objections.is_empty();
+    if outcome.recovered {
         // Nothing has changed yet, so the other nodes can still be repaired.
         if let Some(failure) = found[0].failure.as_ref().filter(|_| is_whole_hub) {
             anyhow::bail!("the copy of the system partition cannot be used: {failure}");
@@ -77,13 +95,9 @@ pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
             copies.node_file.renew_hub(dir)?;
         }
         found = copies.open(true, is_whole_hub).await?;
+        copies.skip_lost_numbers(&mut found)?;
     }
-    Ok(Recovery {
-        node: id,
-        lost_nodes: if is_whole_hub { others } else { Vec::new() },
-        recovered: carry_out,
-        partitions: found,
-    })
+    Ok(Recovery { partitions: found, ..outcome })
 }
 
 /// The copies of some partitions on this node.
@@ -120,6 +134,8 @@ impl Copies {
         config.engine.incarnation = self.node_file.incarnation.into();
         if carry_out {
             config.engine.orphans_start_empty = self.starts_empty;
+            // Only the clock orders the recoveries of different copies.
+            config.engine.orphan_term = clock::wall().0;
             config.engine.orphaned =
                 self.partitions.iter().copied().map(PartitionId::group).collect();
         }
@@ -169,6 +185,23 @@ impl Copies {
         Ok(copies)
     }
 
+    /// Clients and the other nodes may have seen numbers that only the lost copies had. This change needs no entry in the log,
+    /// because each new replica begins with a snapshot.
+    fn skip_lost_numbers(&self, copies: &mut [PartitionCopy]) -> anyhow::Result<()> {
+        let view = self.store.view()?;
+        for copy in copies.iter_mut().filter(|copy| copy.failure.is_none()) {
+            let skipped = backup::skip_lost_numbers(
+                &*view,
+                &[copy.name],
+                RestoreTime(clock::wall()),
+                &mut |changes| self.store.write(changes),
+            );
+            copy.failure = skipped.err().map(|error| error.to_string());
+            self.store.flush()?;
+        }
+        Ok(())
+    }
+
     /// After a crash, the newest committed writes are only in the log.
     async fn wait_for_replay(&self, node: &Node<PartitionMachine>, group: GroupId) {
         let log = self.log.group(group).unwrap_or_default();
@@ -197,7 +230,8 @@ fn failure(status: &GroupStatus, starts_empty: bool) -> Option<String> {
         None if status.replica.is_none() => Some("this node has no copy".into()),
         None if status.fetching => Some("this copy is not complete".into()),
         None if status.applied == 0 && !starts_empty => Some(
-            "this copy is empty; if no node has another one, use --partition with --empty".into(),
+            "this copy is empty; use another node, or see --help if all copies are lost for good"
+                .into(),
         ),
         None => None,
     }

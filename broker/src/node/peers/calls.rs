@@ -69,6 +69,10 @@ messages! {
         18 has_hub: bool,
         /// It is draining, or its disk is slow or full.
         19 is_reluctant: bool,
+        /// Its disk is too full for telemetry, but it may still be able to lead.
+        26 refuses_telemetry: bool,
+        /// The size of the files of which it should have a copy.
+        27 file_bytes: u64,
         /// The nodes that it has not reached for a while.
         21 unreachable: Vec<NodeId>,
         /// The nodes to which its connection has just opened or broken.
@@ -107,6 +111,9 @@ messages! {
         6 empty: bool,
         9 term: u64,
         10 applied: u64,
+        /// The last entry of its log. Without a leader, it may be acknowledged but not applied.
+        16 last_term: u64,
+        17 last_index: u64,
         /// The leader that it knows.
         11 leader: Option<NodeId>,
         /// The ids of the members that it knows. Only a leader lists the learners.

@@ -109,15 +109,15 @@ impl History {
         is_draining: bool,
         now: Instant,
     ) -> Option<NodeCondition> {
+        let is_reluctant =
+            report.is_some_and(|report| report.is_reluctant || report.refuses_telemetry);
         let is_willing =
-            report.is_some_and(|report| !is_draining && !report.stopping && !report.is_reluctant);
+            report.is_some_and(|report| !is_draining && !report.stopping && !is_reluctant);
         let can_lead = is_willing && report.is_some_and(|report| report.has_hub);
         let is_drained = std::mem::replace(&mut self.was_draining, is_draining) || is_draining;
         let wait = match report {
             _ if can_lead => self.steady_at.is_none().then_some(NEW_TIME),
-            Some(report) if report.is_reluctant && !is_drained && !report.stopping => {
-                Some(DISK_TIME)
-            }
+            Some(report) if is_reluctant && !is_drained && !report.stopping => Some(DISK_TIME),
             _ => Some(if self.was_fit { RETURN_TIME } else { NEW_TIME }),
         };
         self.steady_at = self.steady_at.max(wait.map(|wait| now + wait));

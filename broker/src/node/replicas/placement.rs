@@ -111,9 +111,15 @@ pub(crate) fn find_successor(
     voters: &[NodeId],
 ) -> Option<NodeId> {
     let current = partition.lead()?.1.successors.iter().filter(|node| voters.contains(node));
+    // A hub whose disks are all full can gain room only by moves.
+    let mut staying = voters.iter().filter(|node| partition.has_member_on(**node, false));
+    let are_all_full = staying.all(|node| survey.reports[node].refuses_telemetry);
     let fit = current.filter_map(|node| {
         let report = survey.reports.get(node)?;
-        let is_willing = report.has_hub && !report.is_reluctant && !report.stopping;
+        let is_willing = report.has_hub
+            && !report.is_reluctant
+            && !report.stopping
+            && (are_all_full || !report.refuses_telemetry);
         let led = report.replicas.iter().filter(|replica| replica.lead.is_some()).count();
         (is_willing && !partition.replicas.get(node)?.failed).then_some((
             report.unreachable.len(),

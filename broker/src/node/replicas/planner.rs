@@ -294,6 +294,9 @@ pub(crate) fn find_removal_step(
         return Some("it is deleting its replicas".into());
     }
     staying.find_map(|(other, _)| match survey.reports.get(other)? {
+        report if report.lost_files > 0 && !survey.reports.contains_key(&node) => Some(format!(
+            "it may have the only copies of some files; start it, or give them up with `ironhub node remove {node} --force`"
+        )),
         report if report.missing_files > 0 => Some(format!(
             "node {other} has yet to fetch {} files, and has room for {} MB",
             report.missing_files,

@@ -1,10 +1,11 @@
 use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{FeedbackStatus, Notice, NoticeKind};
-use ironhub_domain::partition::{Command, Records};
+use ironhub_domain::partition::{Command, Records, RestoreTime};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
 use super::c2d::{purge, send};
 use super::*;
+use crate::partition::backup;
 use crate::partition::machine::Logs;
 use crate::partition::transaction::Transaction;
 
@@ -29,6 +30,20 @@ fn drop(kind: NoticeKind, sequences: &[u64]) -> Command {
 
 fn numbered(expected: &[(u64, &str)]) -> Vec<(u64, String)> {
     expected.iter().map(|(number, id)| (*number, (*id).to_owned())).collect()
+}
+
+#[test]
+fn notices_after_a_recovery_are_beyond_the_position_of_each_reader() {
+    let mut rig = Rig::new();
+    rig.run(&[create_device("d", 1), send("d", "old", 9), purge("d")]);
+    let (view, time) = (rig.store.view().unwrap(), RestoreTime(UnixMs(1_800_000_000_000)));
+    backup::skip_lost_numbers(&*view, &[PARTITION], time, &mut |changes| rig.store.write(changes))
+        .unwrap();
+    rig = Rig::over(rig.store);
+    rig.run(&[send("d", "new", 9), purge("d")]);
+    let ids = |from| Vec::from_iter(feedback(&rig, from, 9).into_iter().map(|(_, id)| id));
+    assert_eq!(ids(0), ["old", "new"]);
+    assert_eq!(ids(5_000), ["new"]);
 }
 
 #[test]

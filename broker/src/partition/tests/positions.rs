@@ -96,8 +96,10 @@ fn positions_and_retention_cross_the_gaps_of_restores() {
     for restore in 1..=2 {
         let time = RestoreTime(UnixMs(1_800_000_000_000 + restore));
         let view = rig.store.view().unwrap();
-        backup::skip_lost_numbers(&*view, 1, time, &mut |changes| rig.store.write(changes))
-            .unwrap();
+        backup::skip_lost_numbers(&*view, &[PARTITION], time, &mut |changes| {
+            rig.store.write(changes)
+        })
+        .unwrap();
         rig = Rig::over(rig.store);
         let lost = Sequence { value: rig.reader().bounds().next_sequence + 5, inclusive: false };
         let restart = rig.reader().resolve(lost).unwrap();
