@@ -46,7 +46,10 @@ def test_a_recovery_is_refused_if_another_node_has_a_better_copy(cluster, device
     stopped.kill()
     until(lambda: newer.status()["partitions"][DEVICES]["leader"] is None, "the partition has no leader")
     assert "node 3 has a newer copy" in refuse_recovery(cluster, outdated)
-    assert [missing["node"] for missing in recover(stopped, "--partition", "0")["missing_nodes"]] == [1]
+    newer.kill()
+    outdated.start(wait=False)
+    until(lambda: (outdated.status() or {}).get("nodes"), "the node with the older copy has started")
+    assert [missing["node"] for missing in recover(newer, "--partition", "0")["missing_nodes"]] == [stopped.number]
     cluster.heal()
     cluster.until_whole("a refused recovery")
     assert b"kept" in read_bodies(cluster)
