@@ -56,7 +56,8 @@ def test_a_recovery_is_refused_if_another_node_has_a_better_copy(cluster, device
 
 
 def test_a_recovered_copy_prevails_over_returning_ones_and_reuses_no_number(cluster, device):
-    bodies = read_bodies(cluster)
+    bodies = [*read_bodies(cluster), b"kept"]
+    assert send(device, b"kept") == 204
     cluster.verify()
     survivor, lost, returning = cluster.machines[:3]
     survivor.kill()
