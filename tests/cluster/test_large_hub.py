@@ -32,7 +32,7 @@ def read_bodies(cluster):
 def refuse_recovery(cluster, machine, *options):
     """Returns the reason."""
     command = ("cluster", "recover", "--data-dir", machine.data, "--partition", "0", "--yes", *options)
-    refused = cluster.command(*command, check=False)
+    refused = cluster.command(*command, machine=machine, check=False)
     assert refused.returncode == 1, refused.stdout
     return refused.stderr
 
