@@ -7,7 +7,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, bail};
 use futures_util::future::try_join_all;
-use indicatif::ProgressBar;
 use tokio::sync::{mpsc, watch};
 
 use self::merge::Merger;
@@ -15,18 +14,23 @@ pub use self::merge::NoConnection;
 use self::remote::RemoteAgent;
 use self::resources::Monitor;
 use crate::channel;
+use crate::duration::parse_seconds;
 use crate::engine::{self, Event, Job, Phase};
 use crate::hub::{Hub, HubArgs};
 use crate::plan::{Command, Load, Plan};
 use crate::results::{CommandResult, Run};
-use crate::scenario::{SAMPLE_INTERVAL, second_interrupt, time_bar};
+use crate::scenario::{SAMPLE_INTERVAL, bar, second_interrupt, time_bar};
+use crate::verdict::Verdict;
 
+mod ledger;
 mod merge;
 mod remote;
 mod resources;
 
 /// Time for the start signal to reach all agents.
 const START_DELAY: Duration = Duration::from_millis(250);
+/// Time between lines of progress while the devices connect, if standard error is no terminal.
+const PRINT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Options that determine where load is generated, and which processes are measured.
 #[derive(Debug, Clone, clap::Args)]
@@ -41,6 +45,10 @@ pub struct Setup {
     /// Generate the load on these agents instead of this machine; see `agent --help`
     #[arg(long, value_delimiter = ',', value_name = "HOST[:PORT]", conflicts_with = "threads")]
     pub agents: Vec<String>,
+
+    /// Wait up to this time for agents that do not listen yet
+    #[arg(long, default_value = "0", value_name = "DURATION", value_parser = parse_seconds)]
+    pub agent_wait: u32,
     /// Process ids of a local hub, separated by commas, to measure CPU time, memory and disk writes
     #[arg(long, value_delimiter = ',', value_name = "PID")]
     pub pid: Vec<u32>,
@@ -65,6 +73,7 @@ struct Coordinator<'a> {
     /// The commands, each with its process after it has started.
     commands: Vec<(&'a Command, Option<Child>)>,
     failure: Option<String>,
+    hub_version: Option<String>,
 }
 
 pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow::Result<Run> {
@@ -86,6 +95,10 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         engine::start(&job, Hub::new(&setup.hub, plan, setup.create)?, &phase, &sender)?;
     } else {
         let secret = channel::read_secret()?;
+        let deadline = Instant::now() + Duration::from_secs(setup.agent_wait.into());
+        for address in &setup.agents {
+            RemoteAgent::wait(address, deadline).await;
+        }
         let agents = setup.agents.iter().map(|address| RemoteAgent::connect(address, &secret));
         let agents = try_join_all(agents).await?;
         job.shares = agents.iter().map(|agent| agent.threads).sum();
@@ -100,8 +113,16 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
     let shares = job.shares;
     let merger = Merger::new(plan, shares);
     let commands = commands.iter().map(|command| (command, None)).collect();
-    let mut coordinator =
-        Coordinator { plan, shares, control, events, merger, commands, failure: None };
+    let mut coordinator = Coordinator {
+        plan,
+        shares,
+        control,
+        events,
+        merger,
+        commands,
+        failure: None,
+        hub_version: None,
+    };
     tokio::select! {
         result = coordinator.wait_until_ready() => result?,
         _ = tokio::signal::ctrl_c() => bail!("interrupted while connecting"),
@@ -122,6 +143,9 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
     let commands = coordinator.end_commands().await;
     let (loads, generator) = coordinator.merger.finish(end, !interrupted, setup.agents.len());
     let mut run = Run {
+        verdict: Verdict::default(),
+        command: describe_command(),
+        hub_version: coordinator.hub_version,
         name: plan.name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         started,
@@ -137,21 +161,48 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         commands,
     };
     run.hub = resources::summarize(&readings, &run, !setup.metrics.is_empty());
+    run.verdict = Verdict::new(&run, &[], None);
     Ok(run)
+}
+
+/// The command line for a shell. Reports get passed around, so it has no keys.
+fn describe_command() -> String {
+    let arguments = std::env::args_os().skip(1).map(|argument| {
+        let text = argument.to_string_lossy();
+        let text = match text.to_ascii_lowercase().find("sharedaccesskey=") {
+            Some(at) => format!("{}SharedAccessKey=...", &text[..at]),
+            None => text.into_owned(),
+        };
+        let is_plain =
+            !text.is_empty() && text.chars().all(|c| c.is_alphanumeric() || "-_=,./:".contains(c));
+        if is_plain { format!(" {text}") } else { format!(" '{}'", text.replace('\'', r"'\''")) }
+    });
+    format!("ironhub-loadtest{}", String::from_iter(arguments))
 }
 
 impl Coordinator<'_> {
     async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
-        let spinner = ProgressBar::new_spinner().with_message("connecting");
-        spinner.enable_steady_tick(SAMPLE_INTERVAL);
-        for _ in 0..self.shares {
+        let devices = self.plan.first_device(self.plan.loads.len()) as u64;
+        let bar = bar(devices, "connecting");
+        bar.enable_steady_tick(SAMPLE_INTERVAL);
+        let (mut ready, mut printed) = (0, Instant::now());
+        while ready < self.shares {
             match self.events.recv().await.context("the generator has ended early")? {
-                Event::Ready(loads) => self.merger.add_connections(loads),
+                Event::Connecting(count) => bar.inc(count),
+                Event::Ready { loads, hub_version } => {
+                    ready += 1;
+                    self.merger.add_connections(loads);
+                    self.hub_version = self.hub_version.take().or(hub_version);
+                }
                 Event::Failed(error) => bail!(error),
                 Event::Sample(_) | Event::Idle | Event::Done => bail!("unexpected event"),
             }
+            if bar.is_hidden() && printed.elapsed() >= PRINT_INTERVAL {
+                printed = Instant::now();
+                eprintln!("connecting: {} of {devices} devices", bar.position());
+            }
         }
-        spinner.finish_and_clear();
+        bar.finish_and_clear();
         Ok(self.merger.check_connections()?)
     }
 
@@ -193,7 +244,7 @@ impl Coordinator<'_> {
                         self.control.send_replace(Phase::Stop);
                         break;
                     }
-                    Event::Ready(_) => bail!("unexpected event"),
+                    Event::Connecting(_) | Event::Ready { .. } => bail!("unexpected event"),
                 },
                 _ = ticks.tick() => bar.set_position(epoch.elapsed().as_millis() as u64),
                 _ = &mut interrupt, if !is_interrupted => {
@@ -253,7 +304,7 @@ impl Coordinator<'_> {
                 at: *at,
                 run: run.clone(),
                 status: status.map_or("still running".to_owned(), |status| status.to_string()),
-                failed: status.is_some_and(|status| !status.success()),
+                failed: status.is_none_or(|status| !status.success()),
             });
         }
         results

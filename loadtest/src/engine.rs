@@ -20,10 +20,12 @@ use tokio::sync::watch;
 use tokio::task::{JoinSet, LocalSet};
 
 use self::device::{Device, Group};
+pub use self::message::MessageSet;
+use self::message::{SHARE_SHIFT, Stamp};
 use self::recorder::Recorder;
 pub use self::recorder::{LOST, Sample, Tally, UNANSWERED, UNSENT};
 use crate::hub::Hub;
-use crate::plan::{Plan, Protocol, STAMP_BYTES, Scenario};
+use crate::plan::{Plan, STAMP_BYTES, Scenario};
 use crate::registry;
 use crate::report::Errors;
 use crate::scenario::{CONCURRENT_CONNECTS_MAX, check_files};
@@ -33,8 +35,10 @@ mod amqp;
 mod consumer;
 mod device;
 mod gateway;
+mod message;
 mod mqtt;
 mod operation;
+mod pool;
 mod recorder;
 mod schedule;
 mod window;
@@ -44,6 +48,8 @@ pub const SECOND: u64 = 1_000_000_000;
 
 /// Length of [`Worker::noise`]. It fits into the first cache of the processor.
 const NOISE_WORDS: usize = 256;
+/// The number of devices in one [`Event::Connecting`].
+const PROGRESS_DEVICES: usize = 100;
 
 /// The work of one process. Device `d` of each load belongs to share `d % shares`, and each share is a thread.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -69,8 +75,13 @@ pub enum Phase {
 /// A thread sends `Ready`, `Idle` and `Done` in this order, and samples in between. `Failed` ends it.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Event {
-    /// Contains the number of connected clients of each load, and the errors of the others.
-    Ready(Vec<(usize, Errors)>),
+    /// This number of further devices has tried to connect.
+    Connecting(u64),
+    Ready {
+        /// The number of connected clients of each load, and the errors of the others.
+        loads: Vec<(usize, Errors)>,
+        hub_version: Option<String>,
+    },
     Sample(Sample),
     /// All operations have ended. Consumers continue until [`Phase::Stop`].
     Idle,
@@ -85,9 +96,8 @@ pub fn start(
     phase: &watch::Receiver<Phase>,
     events: &UnboundedSender<Event>,
 ) -> anyhow::Result<()> {
-    let devices = job.plan.first_device(job.plan.loads.len());
-    let attached = job.plan.loads.iter().filter(|load| load.protocol == Protocol::Gateway);
-    let connections = devices - attached.map(|load| load.devices).sum::<usize>();
+    let loads = job.plan.loads.iter().filter(|load| load.has_own_devices());
+    let connections: usize = loads.map(|load| load.devices.div_ceil(load.multiplex)).sum();
     check_files(connections * job.threads / job.shares, "use more --agents")?;
     let hub = Arc::new(hub);
     for share in job.first_share..job.first_share + job.threads {
@@ -121,6 +131,8 @@ struct Worker {
     phase: watch::Receiver<Phase>,
     events: UnboundedSender<Event>,
     epoch: Cell<Option<Instant>>,
+    /// The number in the next [`Stamp`].
+    next_number: Cell<u64>,
     recorder: RefCell<Recorder>,
     random: RefCell<SmallRng>,
     /// Random words, from which payloads are derived.
@@ -147,6 +159,7 @@ impl Worker {
             phase,
             events,
             epoch: Cell::new(None),
+            next_number: Cell::new((share as u64) << SHARE_SHIFT),
             recorder,
             random,
             noise,
@@ -222,6 +235,7 @@ impl Worker {
         device_tasks: &mut JoinSet<()>,
         consumer_tasks: &mut JoinSet<()>,
     ) -> anyhow::Result<Vec<(Rc<Group>, Vec<Rc<Device>>)>> {
+        let hub_version = if self.share == 0 { self.hub.fetch_version().await } else { None };
         let mut groups = Vec::new();
         let mut ready = Vec::new();
         for (number, load) in self.job.plan.loads.iter().enumerate() {
@@ -232,6 +246,14 @@ impl Worker {
                 continue;
             }
             let group = Rc::new(Group::new(self.clone(), number).await?);
+            if load.target.is_some() {
+                ready.push((
+                    (self.share..load.devices).step_by(self.job.shares).len(),
+                    Errors::default(),
+                ));
+                groups.push((group, Vec::new()));
+                continue;
+            }
             let positions = (self.share..load.devices).step_by(self.job.shares);
             let devices = positions.map(|position| Device::new(&group, position).map(Rc::new));
             let devices = devices.collect::<anyhow::Result<Vec<_>>>()?;
@@ -253,20 +275,32 @@ impl Worker {
             while let Some((connection, device)) = attempts.next().await {
                 let connection = connection.map_err(|error| errors.add(format!("{error:#}"), 1));
                 device_tasks.spawn_local(device.run(connection.ok()));
+                if device_tasks.len().is_multiple_of(PROGRESS_DEVICES) {
+                    let _ = self.events.send(Event::Connecting(PROGRESS_DEVICES as u64));
+                }
             }
             ready.push((devices.len() - errors.total() as usize, errors));
             groups.push((group, devices));
         }
-        let _ = self.events.send(Event::Ready(ready));
+        for at in 0..groups.len() {
+            let name = groups[at].0.load.target.as_ref();
+            if let Some((_, devices)) =
+                groups.iter().find(|(group, _)| Some(&group.load.name) == name)
+            {
+                groups[at].1 = devices.clone();
+            }
+        }
+        let _ = self.events.send(Event::Ready { loads: ready, hub_version });
         Ok(groups)
     }
 
     async fn register(&self, devices: &[Rc<Device>]) -> anyhow::Result<()> {
         let service = &self.hub.service()?;
-        let requests = stream::iter(devices).map(Ok);
-        let requests = requests.try_for_each_concurrent(registry::CONCURRENCY, async |device| {
-            let thumbprint = device.credentials.thumbprint.as_deref();
-            registry::register(service, device.id().to_owned(), thumbprint).await.map(drop)
+        let requests = stream::iter(devices.chunks(registry::BATCH)).map(Ok);
+        let requests = requests.try_for_each_concurrent(registry::CONCURRENCY, async |batch| {
+            let batch =
+                batch.iter().map(|device| (device.id(), device.credentials.thumbprint.as_deref()));
+            registry::register(service, batch).await.map(drop)
         });
         requests.await
     }
@@ -291,14 +325,14 @@ impl Worker {
         self.recorder.borrow_mut().count_error(load, self.now(), format!("{error:#}"));
     }
 
-    /// Returns random bytes, which the hub cannot compress. They start with the id of the run and `value`.
-    fn payload(&self, size: usize, value: u64) -> Vec<u8> {
+    /// Returns random bytes, which the hub cannot compress. They start with the stamp.
+    fn payload(&self, size: usize, stamp: Stamp) -> Vec<u8> {
         let mut payload = vec![0; size];
-        self.fill_payload(&mut payload, value);
+        self.fill_payload(&mut payload, stamp);
         payload
     }
 
-    fn fill_payload(&self, payload: &mut [u8], value: u64) {
+    fn fill_payload(&self, payload: &mut [u8], stamp: Stamp) {
         // A new mask for each part of the noise is many times faster than random numbers, and repeats no word either.
         for part in payload.chunks_mut(size_of_val(&self.noise)) {
             let mask = self.random.borrow_mut().next_u64();
@@ -309,15 +343,12 @@ impl Worker {
             rest.iter_mut().zip(mask.to_ne_bytes()).for_each(|(byte, mask)| *byte = mask);
         }
         if payload.len() >= STAMP_BYTES {
-            payload[..8].copy_from_slice(&self.job.id.to_be_bytes());
-            payload[8..STAMP_BYTES].copy_from_slice(&value.to_be_bytes());
+            payload[..STAMP_BYTES].copy_from_slice(&stamp.encode(self.job.id));
         }
     }
 
-    /// Returns the value in a result of [`Self::payload`]. `None` if the payload is not from this run.
-    fn stamp(&self, payload: &[u8]) -> Option<u64> {
-        let rest = payload.strip_prefix(&self.job.id.to_be_bytes())?;
-        Some(u64::from_be_bytes(*rest.first_chunk()?))
+    fn create_stamp(&self, due: u64) -> Stamp {
+        Stamp { number: self.next_number.replace(self.next_number.get() + 1), due }
     }
 
     /// Returns a JSON object of about `size` bytes, whose member `load` is `value`.

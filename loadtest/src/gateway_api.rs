@@ -14,7 +14,6 @@ use tonic::body::Body;
 use tower_service::Service;
 
 use self::v1::gateway_client::GatewayClient;
-use self::v1::request::Operation;
 use crate::session;
 use crate::target::Target;
 
@@ -49,6 +48,8 @@ impl GatewayLogin {
         let (sender, connection) = Builder::new(TokioExecutor::new())
             .initial_stream_window_size(WINDOW_BYTES)
             .initial_connection_window_size(WINDOW_BYTES)
+            .timer(hyper_util::rt::TokioTimer::new())
+            .keep_alive_interval(std::time::Duration::from_secs(30))
             .handshake(TokioIo::new(stream))
             .await?;
         // The stream reports errors of its connection.
@@ -74,10 +75,8 @@ fn poll_batch(
     let mut requests = Vec::new();
     let mut bytes = 0;
     while let Some(request) = next {
-        bytes += REQUEST_BYTES;
-        if let Some(Operation::Telemetry(telemetry)) = &request.operation {
-            bytes += telemetry.messages.iter().map(|message| message.body.len()).sum::<usize>();
-        }
+        bytes += REQUEST_BYTES
+            + request.operation.as_ref().map_or(0, |operation| operation.encoded_len());
         requests.push(request);
         next = if bytes < BATCH_BYTES { queue.try_recv().ok() } else { None };
     }

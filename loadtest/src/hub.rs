@@ -1,7 +1,9 @@
 //! The listeners of a hub, and the credentials for each of them.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use hmac::{Hmac, Mac as _};
@@ -9,6 +11,7 @@ use rcgen::{CertificateParams, DnType, KeyPair};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sha2::{Digest as _, Sha256};
+use tokio::time::timeout;
 
 use crate::gateway_api::GatewayLogin;
 use crate::plan::{Auth, Plan, Protocol, Scenario};
@@ -19,6 +22,7 @@ use crate::target::{self, AccessArgs, Fleet, Identity, Target, TlsTarget};
 const EVENTS_VARIABLE: &str = "IRONHUB_EVENTHUB_CONNECTION_STRING";
 pub const GATEWAY_VARIABLE: &str = "IRONHUB_GATEWAY";
 pub const GATEWAY_PORT: u16 = 7443;
+const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The PKCS #8 encoding of an Ed25519 key, without its 32 bytes (RFC 8410, section 10.3).
 const ED25519_PREFIX: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 
@@ -45,6 +49,10 @@ pub struct HubArgs {
     /// Port for https, mqtt-ws, amqp-ws and the service API
     #[arg(long, default_value_t = 443, value_name = "PORT")]
     pub https_port: u16,
+    /// Addresses for gateway, separated by commas [default: --host]
+    #[arg(long, value_delimiter = ',', value_name = "HOST")]
+    pub gateway_host: Vec<String>,
+
     /// Port for gateway
     #[arg(long, default_value_t = GATEWAY_PORT, value_name = "PORT")]
     pub gateway_port: u16,
@@ -128,6 +136,22 @@ impl Hub {
         Ok(Service::with_policy(self.target(Protocol::Https), &self.fleet)?)
     }
 
+    /// The versions of the nodes. `None` if the hub does not tell them.
+    pub async fn fetch_version(&self) -> Option<String> {
+        let service = self.service().ok().filter(|_| self.tls.is_some())?;
+        let get = async |path| {
+            timeout(VERSION_TIMEOUT, service.request("GET", path, "")).await.ok()?.ok()
+        };
+        // Only a policy with all permissions may list the nodes.
+        let Some(cluster) = get("/cluster").await else {
+            return Some(get("/openapi.json").await?["info"]["version"].as_str()?.to_owned());
+        };
+        let versions = BTreeSet::from_iter(
+            cluster["nodes"].as_array()?.iter().filter_map(|node| node["version"].as_str()),
+        );
+        Some(Vec::from_iter(versions).join(" and "))
+    }
+
     pub fn service_token(&self) -> anyhow::Result<String> {
         Ok(self.fleet.registry_login(sas::expiry_from_now())?.1)
     }
@@ -138,11 +162,20 @@ impl Hub {
             text.with_context(|| format!("the protocol gateway requires {GATEWAY_VARIABLE}"))?;
         let token =
             target::policy_token("--gateway-connection-string", text, sas::expiry_from_now())?;
-        Ok(GatewayLogin { target: self.target(Protocol::Gateway), token })
+        let mut target = self.target(Protocol::Gateway);
+        if !self.args.gateway_host.is_empty() {
+            let addresses = self
+                .args
+                .gateway_host
+                .iter()
+                .map(|host| target::resolve(host, self.args.gateway_port));
+            target.addresses = addresses.collect::<Result<_, _>>()?;
+        }
+        Ok(GatewayLogin { target, token })
     }
 
     /// Returns the name of the event hub, its audience, and a token for it.
-    pub fn events_login(&self) -> anyhow::Result<(String, String, String)> {
+    pub fn events_login(&self, endpoint: Option<&str>) -> anyhow::Result<(String, String, String)> {
         let text = match (&self.args.access.data_dir, &self.args.eventhub_connection_string) {
             (Some(directory), _) => target::read_hub_env(directory, EVENTS_VARIABLE)?,
             (None, text) => text
@@ -151,7 +184,7 @@ impl Hub {
         };
         let parsed = ConnectionString::parse(&text.replace("Endpoint=sb://", "HostName="));
         let parsed = parsed.context(EVENTS_VARIABLE)?;
-        let name = text.split(';').find_map(|part| part.strip_prefix("EntityPath="));
+        let name = endpoint.or(text.split(';').find_map(|part| part.strip_prefix("EntityPath=")));
         let name = name.with_context(|| format!("{EVENTS_VARIABLE}: EntityPath is missing"))?;
         let audience = format!("sb://{}/{name}", parsed.host.trim_end_matches('/'));
         let expiry = sas::expiry_from_now();

@@ -30,8 +30,10 @@ mod scenario;
 mod service;
 mod session;
 mod target;
+mod template;
 mod timer;
 mod tls;
+mod verdict;
 mod websocket;
 
 /// The AMQP library allocates for each field of an event. With the system's allocator, this took a seventh of the CPU time.
@@ -48,7 +50,7 @@ Examples:
   ironhub-loadtest registry --data-dir /var/lib/ironhub --devices 1000000 --pid $(pgrep -x ironhub)
   ironhub-loadtest disk --dir /var/lib/ironhub
 
-Exit status: 0 on success, 1 if messages or connections failed or the run could not start, 2 for invalid
+Exit status: 0 on success, 1 if messages, connections or thresholds failed or the run could not start, 2 for invalid
 options. The report is printed to standard output, and progress to standard error.";
 
 /// Load generator for Ironhub and other MQTT 3.1.1 brokers

@@ -33,6 +33,7 @@ pub fn html(results: &Results) -> String {
          <header><p>Ironhub load test</p><h1>{title}</h1></header><main>"
     );
     write_notices(&mut out, runs);
+    write_verdicts(&mut out, runs);
     if let Some(comparison) = &results.comparison {
         write_comparison(&mut out, comparison);
     }
@@ -108,16 +109,51 @@ fn write_notices(out: &mut String, runs: &[Run]) {
     for run in runs {
         let name =
             if runs.len() == 1 { String::new() } else { format!("<b>{}:</b> ", escape(&run.name)) };
-        if !run.is_success() {
-            let _ = write!(
-                out,
-                "<p class='notice error'>{name}There were <a href=#errors>errors</a>.</p>"
-            );
-        }
+        let class = if run.is_success() { "passed" } else { "error" };
+        let _ = write!(
+            out,
+            "<p class='notice {class}'>{name}<b>{}</b> against {}<br><code>{}</code></p>",
+            run.verdict.summarize(),
+            escape(&run.describe_hub()),
+            escape(&run.command)
+        );
         for warning in run.warnings() {
             let _ = write!(out, "<p class=notice>{name}{}</p>", escape(&warning));
         }
     }
+}
+
+fn write_verdicts(out: &mut String, runs: &[Run]) {
+    let (mut checks, mut changes) = (Vec::new(), Vec::new());
+    for (position, run) in runs.iter().enumerate() {
+        let label = if runs.len() == 1 { String::new() } else { run_label(runs, position) + ": " };
+        checks.extend(run.verdict.checks.iter().map(|check| {
+            let result = if check.passed { "passed" } else { "<b class=bad>failed</b>" };
+            vec![
+                result.to_owned(),
+                label.clone() + &escape(&check.subject),
+                escape(&check.rule),
+                escape(&check.found),
+            ]
+        }));
+        changes.extend(run.verdict.changes.iter().map(|change| {
+            vec![
+                label.clone() + &escape(&change.subject),
+                escape(&change.figure),
+                escape(&change.baseline),
+                escape(&change.now),
+                change.format_percent(),
+            ]
+        }));
+    }
+    write_table(out, "Checks", &["result", "subject", "rule", "found"], 3, &checks);
+    write_table(
+        out,
+        "Comparison with the baseline",
+        &["subject", "figure", "baseline", "this run", "change"],
+        2,
+        &changes,
+    );
 }
 
 /// Writes a section with a table. Cells are HTML. The first `texts` columns are aligned left.
@@ -232,6 +268,7 @@ fn write_runs(out: &mut String, runs: &[Run]) {
 fn write_details(out: &mut String, runs: &[Run]) {
     let mut commands = Vec::new();
     let mut errors = Vec::new();
+    let mut disconnects = Vec::new();
     for (position, run) in runs.iter().enumerate() {
         let label = run_label(runs, position);
         for command in &run.commands {
@@ -252,6 +289,14 @@ fn write_details(out: &mut String, runs: &[Run]) {
             }
         }
         for result in &run.loads {
+            for (address, count) in result.disconnects.iter() {
+                disconnects.push(vec![
+                    label.clone(),
+                    escape(&result.load.name),
+                    escape(address),
+                    group_digits(count),
+                ]);
+            }
             for (kind, count) in result.errors.iter() {
                 errors.push(vec![
                     label.clone(),
@@ -264,6 +309,7 @@ fn write_details(out: &mut String, runs: &[Run]) {
     }
     write_table(out, "Commands", &["run", "command", "result", "second"], 3, &commands);
     write_table(out, "Errors", &["run", "load", "error", "count"], 3, &errors);
+    write_table(out, "Lost connections", &["run", "load", "address", "devices"], 3, &disconnects);
 }
 
 fn write_charts(out: &mut String, title: &str, description: &str, charts: &[Chart]) {

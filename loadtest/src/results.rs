@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::{Load, Scenario};
 use crate::report::{Errors, LatencySummary, bytes, group_digits, row};
+use crate::verdict::Verdict;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Results {
@@ -15,9 +16,14 @@ pub struct Results {
     pub comparison: Option<Comparison>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Run {
+    pub verdict: Verdict,
     pub name: String,
+    /// The command line, without keys.
+    pub command: String,
+    /// The versions of the hub's nodes at the start. `None` for other brokers, and without a policy.
+    pub hub_version: Option<String>,
     /// The version of the generator.
     pub version: String,
     /// RFC 3339.
@@ -48,6 +54,10 @@ pub struct LoadResult {
     pub failed: u64,
     pub unanswered: u64,
     pub unsent: u64,
+    /// For consumers: acknowledged messages that have not arrived, also of the warm-up. They count as unanswered, too.
+    pub lost: u64,
+    /// The connections that devices have lost, by the address of the hub.
+    pub disconnects: Errors,
     /// Successful operations that ended while the load was active and measured.
     pub per_second: f64,
     /// The time to which `per_second` refers. With `count`, it ends at the last success.
@@ -70,7 +80,7 @@ pub struct LoadPoint {
     pub latency_ms: Option<LatencySummary>,
 }
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Generator {
     pub agents: usize,
     /// Threads of all agents.
@@ -153,6 +163,8 @@ impl LoadResult {
             failed: 0,
             unanswered: 0,
             unsent: 0,
+            lost: 0,
+            disconnects: Errors::default(),
             per_second: 0.0,
             seconds: 0.0,
             latency_ms: None,
@@ -160,6 +172,10 @@ impl LoadResult {
             errors: Errors::default(),
             timeline: Vec::new(),
         }
+    }
+
+    pub fn total(&self) -> u64 {
+        self.succeeded + self.failed + self.unanswered + self.unsent
     }
 
     /// Successful operations that ended in the first `seconds` after the warm-up.
@@ -191,6 +207,9 @@ impl LoadResult {
             );
             row(out, "errors", &self.errors.text());
         }
+        if self.disconnects.total() > 0 {
+            row(out, "disconnects", &self.disconnects.text());
+        }
     }
 }
 
@@ -210,9 +229,14 @@ impl Run {
     }
 
     pub fn is_success(&self) -> bool {
-        self.failure.is_none()
-            && self.loads.iter().all(|load| load.errors.total() == 0)
-            && self.commands.iter().all(|command| !command.failed)
+        self.verdict.passed
+    }
+
+    /// The addresses of the hub, with its version.
+    pub fn describe_hub(&self) -> String {
+        self.hub_version
+            .as_ref()
+            .map_or(self.hosts.clone(), |version| format!("Ironhub {version} at {}", self.hosts))
     }
 
     /// Reasons to read the results with care.
@@ -224,15 +248,7 @@ impl Run {
                 self.generator.limits.join("; ")
             ));
         }
-        let find =
-            |scenario| self.loads.iter().filter(move |result| result.load.scenario == scenario);
-        if find(Scenario::Consumers).next().is_some()
-            && find(Scenario::Telemetry).any(|result| result.failed + result.unanswered > 0)
-        {
-            warnings.push(
-                "Consumers also count messages without an acknowledgement, which can hide missing events.".to_owned(),
-            );
-        }
+
         if self.interrupted {
             warnings.push(format!("Interrupted after {} s.", self.measured_seconds));
         }
@@ -250,15 +266,18 @@ impl Run {
     }
 
     pub fn text(&self) -> String {
-        let mut out = String::new();
+        let mut out = self.verdict.to_string();
         for load in &self.loads {
             load.write_text(&mut out);
         }
         let _ = writeln!(
             out,
             "run \"{}\" against {}, {} s",
-            self.name, self.hosts, self.measured_seconds
+            self.name,
+            self.describe_hub(),
+            self.measured_seconds
         );
+        row(&mut out, "command", &self.command);
         if let Some(hub) = &self.hub {
             let mut text = format!("{:.2} CPU-seconds", hub.cpu_seconds);
             if let Some(cost) = hub.cpu_seconds_per_million {

@@ -11,8 +11,8 @@ use hmac::{Hmac, Mac};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::Sha256;
 
-/// Lifetime of tokens. Longer than the longest run.
-pub const TOKEN_LIFETIME: Duration = Duration::from_secs(2 * 60 * 60);
+/// Lifetime of tokens. Longer than the longest run, with the time to connect its devices.
+pub const TOKEN_LIFETIME: Duration = Duration::from_secs(4 * 24 * 60 * 60);
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionStringError {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::engine::{SECOND, Sample, Tally};
+use super::ledger::Ledger;
+use crate::engine::{MessageSet, SECOND, Sample, Tally};
 use crate::plan::{Plan, Scenario};
 use crate::report::{Errors, Latencies, LatencySummary, group_digits};
 use crate::results::{Generator, LoadPoint, LoadResult, count_operations, number};
@@ -38,6 +39,8 @@ pub struct Merger<'a> {
     loads: Vec<(LoadResult, Latencies)>,
     /// For each load, the time of its last successful operation.
     last_completions: Vec<u64>,
+    /// For each load of consumers, one for each of them.
+    ledgers: Vec<Vec<Ledger>>,
     lag: Latencies,
     /// For each merged second: the share, the CPU time and the wait time of each thread.
     times: Vec<Vec<(usize, f64, f64)>>,
@@ -53,6 +56,16 @@ impl<'a> Merger<'a> {
             pending,
             loads: loads.collect(),
             last_completions: vec![0; plan.loads.len()],
+            ledgers: plan
+                .loads
+                .iter()
+                .map(|load| {
+                    vec![
+                        Ledger::default();
+                        if load.scenario == Scenario::Consumers { load.devices } else { 0 }
+                    ]
+                })
+                .collect(),
             lag: Latencies::new(),
             times: Vec::new(),
         }
@@ -94,7 +107,22 @@ impl<'a> Merger<'a> {
         (second < self.plan.warmup + self.plan.duration).then(|| self.progress(second))
     }
 
+    fn match_events(&mut self, sample: &Sample) {
+        let none = MessageSet::default();
+        let tallies = self.plan.loads.iter().zip(&sample.loads);
+        for ((consumers, own), ledgers) in tallies.clone().zip(&mut self.ledgers) {
+            for (number, ledger) in ledgers.iter_mut().enumerate() {
+                ledger.add(&none, own.received.get(&number).unwrap_or(&none), sample.second);
+                for (_, source) in tallies.clone().filter(|(source, _)| consumers.expects(source)) {
+                    ledger.add(&source.acknowledged, &none, sample.second);
+                }
+            }
+        }
+    }
+
     fn merge(&mut self, second: u32, mut samples: Vec<Sample>) {
+        samples.iter().for_each(|sample| self.match_events(sample));
+        self.ledgers.iter_mut().flatten().for_each(|ledger| ledger.expire(second));
         for (number, (result, total)) in self.loads.iter_mut().enumerate() {
             let second = i64::from(second) + 1 - i64::from(self.plan.warmup);
             let mut point = LoadPoint { second, completed: 0, errors: 0, latency_ms: None };
@@ -110,6 +138,7 @@ impl<'a> Merger<'a> {
                     tally.last_completion.max(self.last_completions[number]);
                 point.errors += tally.errors.total();
                 result.errors.merge(tally.errors);
+                result.disconnects.merge(tally.disconnects);
                 total.add_pairs(&tally.latencies);
                 latencies.add_pairs(&tally.latencies);
                 latencies.add_pairs(&tally.warmup_latencies);
@@ -147,19 +176,13 @@ impl<'a> Merger<'a> {
     }
 
     /// The number of acknowledged telemetry messages that the consumers of a load have not received.
-    fn missing_events(&self, consumers: &LoadResult) -> u64 {
-        if consumers.load.scenario != Scenario::Consumers {
-            return 0;
-        }
-        let senders =
-            self.loads.iter().filter(|(result, _)| result.load.scenario == Scenario::Telemetry);
-        let sent: u64 = senders.map(|(result, _)| result.succeeded).sum();
-        (sent * consumers.load.devices as u64).saturating_sub(consumers.succeeded)
+    fn missing_events(&self, load: usize) -> u64 {
+        self.ledgers[load].iter().map(Ledger::count_missing).sum()
     }
 
     /// Whether consumers need more time for the events that were sent until `last_second`.
     pub fn awaits_events(&self, last_second: u32) -> bool {
-        let is_missing = self.loads.iter().any(|(result, _)| self.missing_events(result) > 0);
+        let is_missing = (0..self.loads.len()).any(|load| self.missing_events(load) > 0);
         let patience = if is_missing { self.plan.timeout } else { 0 };
         let has_both = self.plan.has(Scenario::Consumers) && self.plan.has(Scenario::Telemetry);
         has_both && self.seconds() <= last_second + patience
@@ -178,8 +201,9 @@ impl<'a> Merger<'a> {
         let mut results = Vec::new();
         for ((result, latencies), last) in self.loads.iter().zip(&self.last_completions) {
             let mut result = result.clone();
-            let missing = if is_complete { self.missing_events(&result) } else { 0 };
+            let missing = if is_complete { self.missing_events(results.len()) } else { 0 };
             result.unanswered += missing;
+            result.lost = missing;
             result.errors.add("event not received in time".to_owned(), missing);
             let active = self.plan.active_seconds(&result.load);
             let start = active.start.max(self.plan.warmup);
@@ -287,8 +311,22 @@ mod tests {
     /// A sample in which `count` messages took `microseconds`, and `events` of them were received.
     fn sample(share: usize, microseconds: u64, count: u64, events: u64) -> Sample {
         let latencies = vec![(microseconds, count)];
-        let telemetry = Tally { succeeded: count, completed: count, latencies, ..Tally::default() };
-        let loads = vec![telemetry, Tally { succeeded: events, ..Tally::default() }];
+        let [acknowledged, received] = [count, events].map(|count| {
+            let mut set = MessageSet::default();
+            (0..count).for_each(|number| set.insert(1000 * share as u64 + number));
+            set
+        });
+        let telemetry = Tally {
+            acknowledged,
+            succeeded: count,
+            completed: count,
+            latencies,
+            ..Tally::default()
+        };
+        let loads = vec![
+            telemetry,
+            Tally { succeeded: events, received: [(0, received)].into(), ..Tally::default() },
+        ];
         Sample { share, second: 0, loads, cpu_seconds: 0.1, wait_seconds: 0.0, lag: Vec::new() }
     }
 
@@ -302,7 +340,8 @@ mod tests {
         let (loads, generator) = merger.finish(1, true, 0);
         let latency = loads[0].latency_ms.clone().unwrap();
         assert_eq!((latency.messages, latency.p99, latency.p999), (1_000, 1.0, 2.0));
-        assert_eq!((loads[1].unanswered, loads[1].errors.total()), (3, 3));
+        // Two events without an acknowledgement do not make up for missing ones.
+        assert_eq!((loads[1].unanswered, loads[1].errors.total()), (5, 5));
         assert_eq!((generator.limited, generator.ceiling_per_second), (false, Some(10_000.0)));
     }
 

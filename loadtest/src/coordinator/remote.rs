@@ -6,13 +6,14 @@ use anyhow::{Context as _, bail, ensure};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
-use tokio::time::{interval, timeout};
+use tokio::time::{interval, sleep, timeout};
 
 use crate::channel::{self, Answer, DEFAULT_PORT, Order, Reader, Role, SECRET_VARIABLE, Writer};
 use crate::engine::{Event, Job, Phase};
 use crate::target;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct RemoteAgent {
@@ -25,6 +26,18 @@ pub struct RemoteAgent {
 }
 
 impl RemoteAgent {
+    /// Returns when the agent listens, or at the deadline. It keeps no connection, because an agent does not wait long for its job.
+    pub async fn wait(address: &str, deadline: Instant) {
+        let probe =
+            async || anyhow::Ok(TcpStream::connect(target::resolve(address, DEFAULT_PORT)?).await?);
+        while Instant::now() < deadline
+            && !matches!(timeout(CONNECT_TIMEOUT, probe()).await, Ok(Ok(_)))
+        {
+            eprintln!("waiting for agent {address}");
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
     pub async fn connect(address: &str, secret: &str) -> anyhow::Result<Self> {
         let connecting = async {
             let stream = TcpStream::connect(target::resolve(address, DEFAULT_PORT)?).await;

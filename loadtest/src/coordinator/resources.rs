@@ -144,10 +144,13 @@ pub fn summarize(readings: &Readings, run: &Run, is_from_metrics: bool) -> Optio
     let cpu_seconds: f64 = measured.iter().map(|point| point.cores).sum();
     let first = readings.get(run.warmup_seconds as usize).into_iter().flatten().flatten();
     let operations = run.operations();
+    // The counters are cumulative, so a late answer in between loses nothing.
+    let ends = [readings.get(run.warmup_seconds as usize), readings.last()];
+    let has_ends = ends.into_iter().flatten().flatten().all(Option::is_some);
     let is_exact = !is_from_metrics || cpu_seconds >= METRICS_CPU_SECONDS_MIN * last.len() as f64;
     Some(HubUsage {
         cpu_seconds,
-        cpu_seconds_per_million: (is_complete && is_exact && operations > 0)
+        cpu_seconds_per_million: (has_ends && is_exact && operations > 0)
             .then(|| cpu_seconds * 1e6 / operations as f64),
         rss_before: first.map(|reading| reading.rss_bytes).sum(),
         rss_peak: measured.iter().map(|point| point.rss_bytes).max().unwrap_or(0),

@@ -15,9 +15,12 @@ use fe2o3_amqp::types::messaging::{
 use fe2o3_amqp::types::primitives::{SimpleValue, Value};
 use fe2o3_amqp::{Receiver, Sender};
 use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
 use tokio::sync::Mutex;
 
-use super::device::{Connection, Device, Link};
+use super::device::{Connection, Connections, Device, Link};
+use super::message::{self, CONTENT_ENCODING, CONTENT_TYPE};
+use super::pool::Shared;
 use super::{Worker, operation};
 use crate::plan::{Protocol, Scenario, Settlement};
 use crate::sas::percent_encode;
@@ -26,6 +29,9 @@ use crate::target::Target;
 
 /// The address for telemetry with `--no-auth`. RabbitMQ maps it to the queue `telemetry`.
 const QUEUE_ADDRESS: &str = "/amq/queue/telemetry";
+
+/// Enough for one session of each device on a shared connection.
+const SESSIONS_MAX: u16 = 1_000;
 
 pub type AnyMessage = Message<Body<Value>>;
 pub type SharedSender = Mutex<Sender>;
@@ -43,6 +49,7 @@ impl Client {
         let mut connection = fe2o3_amqp::Connection::builder()
             .container_id("ironhub-loadtest")
             .hostname(host)
+            .channel_max(SESSIONS_MAX)
             .sasl_profile(SaslProfile::Anonymous)
             .open_with_stream(stream)
             .await?;
@@ -78,89 +85,173 @@ impl Client {
             .value(body.to_owned());
         check(sender.send(request.build()).await?)?;
         let answer = receiver.recv::<Body<Value>>().await?.into_message();
+        let (sender, receiver) = tokio::join!(sender.close(), receiver.close());
         let status = answer
             .application_properties
             .as_ref()
             .and_then(|properties| properties.get("status-code"));
         let Some(SimpleValue::Int(status)) = status else { bail!("answer without status") };
         ensure!((200..300).contains(status), "status {status}");
-        let (sender, receiver) = tokio::join!(sender.close(), receiver.close());
         sender.and(receiver)?;
         Ok(answer.body)
     }
 }
 
-pub async fn connect(device: &Rc<Device>) -> anyhow::Result<Connection> {
-    let host = device.group.worker.hub.name();
-    let mut client = Client::open(&device.credentials.target, device.position, host).await?;
-    if let Some(token) = device.token().filter(|token| !token.is_empty()) {
-        client.put_token(&format!("{host}/devices/{}", device.id()), token).await?;
+/// A connection of several devices. Each has its own session, and that of the client is for their tokens.
+pub type SharedClient = Mutex<Client>;
+
+impl Shared for SharedClient {
+    fn is_open(&self) -> bool {
+        !self.try_lock().is_ok_and(|client| client.session.is_ended())
     }
-    let scenario = device.group.load.scenario;
-    let (path, sends, receives) = match scenario {
-        Scenario::TwinRead | Scenario::TwinReported | Scenario::TwinDesired => ("twin", true, true),
-        Scenario::Methods => ("methods/devicebound", true, true),
-        Scenario::C2d => ("messages/devicebound", false, true),
-        _ => ("messages/events", true, false),
-    };
-    let address = match device.token() {
+}
+
+/// The session of a device.
+enum Channel {
+    Own(Client),
+    Shared { session: SessionHandle<()>, _client: Rc<SharedClient> },
+}
+
+impl Channel {
+    async fn open(device: &Device) -> anyhow::Result<Self> {
+        let host = device.group.worker.hub.name();
+        let open = async |index| Client::open(&device.credentials.target, index, host).await;
+        let log_in =
+            async |client: &mut Client| match device.token().filter(|token| !token.is_empty()) {
+                Some(token) => {
+                    client.put_token(&format!("{host}/devices/{}", device.id()), token).await
+                }
+                None => Ok(()),
+            };
+        let Connections::Amqp(pool) = &device.group.connections else {
+            let mut client = open(device.host.get()).await?;
+            log_in(&mut client).await?;
+            return Ok(Self::Own(client));
+        };
+        let shared =
+            pool.get(device, async |index| Ok(Rc::new(Mutex::new(open(index).await?)))).await?;
+        let mut client = shared.lock().await;
+        log_in(&mut client).await?;
+        let session = fe2o3_amqp::Session::begin(&mut client.connection).await?;
+        Ok(Self::Shared { session, _client: shared.clone() })
+    }
+
+    fn session(&mut self) -> &mut SessionHandle<()> {
+        match self {
+            Self::Own(Client { session, .. }) | Self::Shared { session, .. } => session,
+        }
+    }
+
+    /// The names of links must be unique in their connection, so they contain the address.
+    async fn attach_sender(&mut self, device: &Device, path: &str) -> anyhow::Result<SharedSender> {
+        let address = to_address(device, path);
+        Ok(Mutex::new(Sender::attach(self.session(), format!("out{address}"), address).await?))
+    }
+
+    async fn attach_receiver(
+        &mut self,
+        device: &Device,
+        path: &str,
+        source: Source,
+    ) -> anyhow::Result<(Receiver, Source)> {
+        let address = to_address(device, path);
+        Ok((Receiver::attach(self.session(), format!("in{address}"), address).await?, source))
+    }
+}
+
+fn to_address(device: &Device, path: &str) -> String {
+    match device.token() {
         Some(_) => format!("/devices/{}/{path}", percent_encode(device.id())),
         None => QUEUE_ADDRESS.to_owned(),
+    }
+}
+
+/// The messages of a receiver.
+enum Source {
+    C2d,
+    /// With the link for the responses.
+    Methods(Box<SharedSender>),
+    /// With the link for requests, whose end would end the subscription.
+    Twin {
+        _requests: Rc<SharedSender>,
+    },
+}
+
+pub async fn connect(device: &Rc<Device>) -> anyhow::Result<Connection> {
+    let load = &device.group.load;
+    let mut channel = Channel::open(device).await?;
+    let (mut twin, mut receivers) = (None, Vec::new());
+    if matches!(load.scenario, Scenario::TwinRead | Scenario::TwinReported)
+        || load.receives(Scenario::TwinDesired)
+    {
+        let requests = twin.insert(Rc::new(channel.attach_sender(device, "twin").await?));
+        receivers.push(
+            channel
+                .attach_receiver(device, "twin", Source::Twin { _requests: requests.clone() })
+                .await?,
+        );
+    }
+    if load.receives(Scenario::Methods) {
+        let source =
+            Source::Methods(channel.attach_sender(device, "methods/devicebound").await?.into());
+        receivers.push(channel.attach_receiver(device, "methods/devicebound", source).await?);
+    }
+    if load.receives(Scenario::C2d) {
+        receivers.push(channel.attach_receiver(device, "messages/devicebound", Source::C2d).await?);
+    }
+    let sender = match load.scenario {
+        Scenario::Telemetry | Scenario::Reconnect => {
+            Some(Rc::new(channel.attach_sender(device, "messages/events").await?))
+        }
+        _ => twin.clone(),
     };
-    let mut sender = None;
-    if sends {
-        sender = Some(Mutex::new(Sender::attach(&mut client.session, "out", &*address).await?));
-    }
-    let mut receiver = None;
-    if receives {
-        receiver = Some(Receiver::attach(&mut client.session, "in", &*address).await?);
-    }
-    let responder = sender.take_if(|_| scenario == Scenario::Methods);
-    let mut driver = drive(device.clone(), client, receiver, responder).boxed_local();
-    if let (Scenario::TwinDesired, Some(sender)) = (scenario, &sender) {
+    let mut driver = drive(device.clone(), channel, receivers).boxed_local();
+    if let Some(twin) = twin.filter(|_| load.receives(Scenario::TwinDesired)) {
         let resource = Some("/notifications/twin/properties/desired");
         tokio::select! {
-            result = send_twin(device, sender, device.next_key(), "PUT", resource, " ".into()) => result?,
+            result = send_twin(device, &twin, device.next_key(), "PUT", resource, " ".into()) => result?,
             result = &mut driver => bail!("subscribe: {}", result.err().unwrap_or(anyhow!("closed"))),
         }
     }
-    Ok(Connection { link: Link::Amqp(sender.map(Box::new)), driver })
+    Ok(Connection { link: Link::Amqp(sender), driver })
 }
 
 async fn drive(
     device: Rc<Device>,
-    mut client: Client,
-    mut receiver: Option<Receiver>,
-    responder: Option<SharedSender>,
+    mut channel: Channel,
+    mut receivers: Vec<(Receiver, Source)>,
 ) -> anyhow::Result<()> {
-    let receive_all = async {
-        let Some(receiver) = &mut receiver else { return std::future::pending().await };
-        loop {
-            let delivery = receiver.recv().await?;
-            receive(&device, receiver, responder.as_ref(), delivery).await?;
-        }
-    };
+    let receive_all =
+        try_join_all(receivers.iter_mut().map(async |(receiver, source)| -> anyhow::Result<()> {
+            loop {
+                let delivery = receiver.recv().await?;
+                receive(&device, receiver, source, delivery).await?;
+            }
+        }));
     tokio::select! {
-        result = receive_all => return result,
-        result = client.session.on_end() => return Ok(result?),
+        Err(error) = receive_all => return Err(error),
+        result = channel.session().on_end() => return Ok(result?),
         () = device.closing.notified() => {}
     }
     // Waiting for the detach ensures that the last settlement is sent.
-    if let Some(receiver) = receiver {
+    for (receiver, _source) in receivers {
         receiver.close().await?;
     }
-    client.session.end().await?;
-    Ok(client.connection.close().await?)
+    channel.session().end().await?;
+    if let Channel::Own(mut client) = channel {
+        client.connection.close().await?;
+    }
+    Ok(())
 }
 
 async fn receive(
     device: &Device,
     receiver: &Receiver,
-    responder: Option<&SharedSender>,
+    source: &Source,
     delivery: Delivery<Body<Value>>,
 ) -> anyhow::Result<()> {
     let (delivery, message) = delivery.into_parts();
-    if device.group.load.scenario == Scenario::C2d {
+    if let Source::C2d = source {
         let (settlement, key) = operation::settlement(device, body(&message));
         match settlement {
             Settlement::Complete => receiver.accept(delivery).await?,
@@ -175,8 +266,8 @@ async fn receive(
     receiver.accept(delivery).await?;
     let correlation_id =
         message.properties.as_ref().and_then(|properties| properties.correlation_id.clone());
-    match (responder, correlation_id) {
-        (Some(responder), correlation_id) => {
+    match (source, correlation_id) {
+        (Source::Methods(responder), correlation_id) => {
             let mut answer = data_message(body(&message).to_vec());
             answer.properties = Some(Properties { correlation_id, ..Properties::default() });
             answer.application_properties =
@@ -184,7 +275,7 @@ async fn receive(
             // The caller of the method notices if the answer is lost.
             drop(responder.lock().await.send_batchable(answer).await?);
         }
-        (None, Some(MessageId::String(key))) => {
+        (_, Some(MessageId::String(key))) => {
             let result = match annotation(&message, "status") {
                 Some(Value::Int(200..300)) => Ok(()),
                 Some(Value::Int(status)) => Err(anyhow!("status {status}")),
@@ -192,14 +283,27 @@ async fn receive(
             };
             device.resolve(key.parse()?, result);
         }
-        (None, _) => operation::receive_desired(device, body(&message)),
+        _ => operation::receive_desired(device, body(&message)),
     }
     Ok(())
 }
 
-pub async fn send_telemetry(sender: &SharedSender, body: Vec<u8>) -> anyhow::Result<()> {
+pub async fn send_telemetry(
+    sender: &SharedSender,
+    content: message::Message<'_>,
+) -> anyhow::Result<()> {
     let header = Some(Header { durable: true, ..Header::default() });
-    send(sender, Message { header, ..data_message(body) }).await
+    let properties = content.is_json.then(|| {
+        Properties::builder().content_type(CONTENT_TYPE).content_encoding(CONTENT_ENCODING).build()
+    });
+    let mut message = Message { header, properties, ..data_message(content.body) };
+    for (name, value) in content.properties {
+        message
+            .application_properties
+            .get_or_insert_default()
+            .insert(name.to_owned(), value.into());
+    }
+    send(sender, message).await
 }
 
 /// Reads the twin, or patches the reported properties.

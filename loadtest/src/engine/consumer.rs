@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::amqp::{self, Client};
+use super::message::Stamp;
 use super::recorder::Outcome;
 use super::{SECOND, Worker};
 use crate::plan::Scenario;
@@ -27,11 +28,15 @@ const FILTER: &str = "apache.org:selector-filter:string";
 /// The default prefetch count of the Event Hubs SDKs.
 const CREDIT: u32 = 300;
 const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+/// Time between checks for new partitions.
+const DISCOVER_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A connection that reads the partitions of a share.
 struct Consumer {
     worker: Rc<Worker>,
     load: usize,
+    /// Its position among the consumers of the load.
+    number: usize,
     /// Each partition, with the sequence number of its last received event.
     positions: Vec<(usize, Cell<i64>)>,
 }
@@ -42,12 +47,12 @@ pub async fn start(
     load: usize,
     tasks: &mut JoinSet<()>,
 ) -> anyhow::Result<usize> {
-    let mut consumer = Consumer { worker: worker.clone(), load, positions: Vec::new() };
+    let mut consumer = Consumer { worker: worker.clone(), load, number: 0, positions: Vec::new() };
     let positions = timeout(worker.timeout(), consumer.find_positions()).await;
     let positions = positions.context("no answer in time")??;
     let count = worker.job.plan.loads[load].devices;
-    for _ in 0..count * usize::from(!positions.is_empty()) {
-        consumer = Consumer { worker: worker.clone(), load, positions: positions.clone() };
+    for number in 0..count {
+        consumer = Consumer { worker: worker.clone(), load, number, positions: positions.clone() };
         let links = consumer.attach().await?;
         tasks.spawn_local(consumer.run(links));
     }
@@ -58,25 +63,54 @@ impl Consumer {
     /// Returns the connection and the name of the event hub.
     async fn open(&self) -> anyhow::Result<(Client, String)> {
         let Worker { hub, job, .. } = &*self.worker;
-        let (name, audience, token) = hub.events_login()?;
+        let (name, audience, token) =
+            hub.events_login(job.plan.loads[self.load].endpoint.as_deref())?;
         let target = hub.target(job.plan.loads[self.load].protocol);
         let mut client = Client::open(&target, rand::random::<u16>().into(), hub.name()).await?;
         client.put_token(&audience, &token).await?;
         Ok((client, name))
     }
 
-    async fn find_positions(&self) -> anyhow::Result<Vec<(usize, Cell<i64>)>> {
-        let Worker { job, share, .. } = &*self.worker;
-        let (mut client, name) = self.open().await?;
-        let read = [("operation", "READ"), ("name", &name), ("type", "com.microsoft:eventhub")];
+    /// The partitions of this share.
+    async fn list_partitions(&self, client: &mut Client, name: &str) -> anyhow::Result<Vec<usize>> {
+        let read = [("operation", "READ"), ("name", name), ("type", "com.microsoft:eventhub")];
         let answer = client.request("$management", &read, "").await?;
         let Some(Value::Int(count)) = amqp::member(&answer, "partition_count") else {
             bail!("the hub did not report its partitions");
         };
+        Ok((self.worker.share..usize::try_from(*count)?).step_by(self.worker.job.shares).collect())
+    }
+
+    async fn wait_for_new_partitions(
+        &self,
+        client: &mut Client,
+        name: &str,
+    ) -> anyhow::Result<Vec<usize>> {
+        loop {
+            sleep(DISCOVER_INTERVAL).await;
+            // This also finds a node that has vanished without closing the connection.
+            let answer =
+                tokio::time::timeout(self.worker.timeout(), self.list_partitions(client, name))
+                    .await;
+            let mut partitions = answer.context("no answer in time")??;
+            if partitions.len() > self.positions.len() {
+                return Ok(partitions.split_off(self.positions.len()));
+            }
+        }
+    }
+
+    async fn find_positions(&self) -> anyhow::Result<Vec<(usize, Cell<i64>)>> {
+        let job = &self.worker.job;
+        let (mut client, name) = self.open().await?;
         let mut positions = Vec::new();
-        for partition in (*share..usize::try_from(*count)?).step_by(job.shares) {
+        for partition in self.list_partitions(&mut client, &name).await? {
             let id = partition.to_string();
-            let read = [read[0], read[1], ("type", "com.microsoft:partition"), ("partition", &id)];
+            let read = [
+                ("operation", "READ"),
+                ("name", &name),
+                ("type", "com.microsoft:partition"),
+                ("partition", &id),
+            ];
             let answer = client.request("$management", &read, "").await?;
             let Some(Value::Long(last)) = amqp::member(&answer, "last_enqueued_sequence_number")
             else {
@@ -88,9 +122,11 @@ impl Consumer {
         Ok(positions)
     }
 
-    async fn attach(&self) -> anyhow::Result<(Client, Vec<Receiver>)> {
+    async fn attach(&self) -> anyhow::Result<(Client, String, Vec<Receiver>)> {
         let attaching = async {
             let (mut client, name) = self.open().await?;
+            let group =
+                self.worker.job.plan.loads[self.load].group.as_deref().unwrap_or("$Default");
             let mut receivers = Vec::new();
             for (partition, position) in &self.positions {
                 let selector =
@@ -98,7 +134,7 @@ impl Consumer {
                 let descriptor = Descriptor::Name(Symbol::from(FILTER));
                 let filter = Described { descriptor, value: Value::String(selector) };
                 let source = Source::builder()
-                    .address(format!("{name}/ConsumerGroups/$Default/Partitions/{partition}"))
+                    .address(format!("{name}/ConsumerGroups/{group}/Partitions/{partition}"))
                     .add_to_filter(FILTER, filter);
                 let receiver = Receiver::builder()
                     .name(format!("partition-{partition}"))
@@ -106,7 +142,7 @@ impl Consumer {
                     .credit_mode(CreditMode::Auto(CREDIT));
                 receivers.push(receiver.attach(&mut client.session).await?);
             }
-            Ok((client, receivers))
+            Ok((client, name, receivers))
         };
         timeout(self.worker.timeout(), attaching)
             .await
@@ -114,7 +150,7 @@ impl Consumer {
             .context("connect: no answer in time")?
     }
 
-    async fn run(self, links: (Client, Vec<Receiver>)) {
+    async fn run(mut self, links: (Client, String, Vec<Receiver>)) {
         // Stored events must not be read before the measurement.
         let plan = &self.worker.job.plan;
         let start = if plan.has(Scenario::Telemetry) { 0 } else { u64::from(plan.warmup) * SECOND };
@@ -124,15 +160,24 @@ impl Consumer {
         let mut links = Ok(links);
         loop {
             let result = async {
-                let (_client, receivers) = links?;
+                let (mut client, name, receivers) = links?;
                 let receivers = receivers.into_iter().zip(&self.positions);
                 let all = receivers.map(|(receiver, (_, position))| self.read(receiver, position));
-                try_join_all(all).await.context("connection")
+                let ended = tokio::select! {
+                    Err(error) = try_join_all(all) => Err(error),
+                    new = self.wait_for_new_partitions(&mut client, &name) => new,
+                };
+                ended.context("connection")
             };
-            if let Err(error) = result.await {
-                self.worker.count_error(self.load, &error);
+            match result.await {
+                Ok(new) => self
+                    .positions
+                    .extend(new.into_iter().map(|partition| (partition, Cell::new(-1)))),
+                Err(error) => {
+                    self.worker.count_error(self.load, &error);
+                    sleep(RECONNECT_DELAY).await;
+                }
             }
-            sleep(RECONNECT_DELAY).await;
             links = self.attach().await;
         }
     }
@@ -145,9 +190,23 @@ impl Consumer {
             if let Some(Value::Long(number)) = amqp::annotation(&event, "x-opt-sequence-number") {
                 position.set(*number);
             }
-            let due = worker.stamp(amqp::body(&event));
-            if due.is_some() || counts_all {
-                worker.recorder.borrow_mut().record(self.load, due, worker.now(), Outcome::Success);
+            let stamp = Stamp::read(amqp::body(&event), worker.job.id);
+            if stamp.is_some() || counts_all {
+                let mut recorder = worker.recorder.borrow_mut();
+                recorder.record(
+                    self.load,
+                    stamp.map(|stamp| stamp.due),
+                    worker.now(),
+                    Outcome::Success,
+                );
+                if let Some(stamp) = stamp {
+                    recorder
+                        .tally(self.load)
+                        .received
+                        .entry(self.number)
+                        .or_default()
+                        .insert(stamp.number);
+                }
             }
             // The events are settled, but the library grants credit only for accepted ones.
             receiver.accept(delivery).await?;

@@ -13,14 +13,16 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Sleep, sleep, timeout, timeout_at};
 
+use super::message::{Content, Stamp};
+use super::pool::Pool;
 use super::recorder::{LOST, Outcome};
 use super::schedule::Schedule;
 use super::window::{UnknownId, Window};
 use super::{SECOND, Worker, amqp, gateway, mqtt, operation};
 use crate::hub::Credentials;
-use crate::plan::{Load, Protocol, Scenario};
+use crate::plan::{Load, Offline, Protocol, Scenario};
 use crate::service::Service;
 
 /// A device waits for a random time in this range before it connects again, in milliseconds.
@@ -37,14 +39,26 @@ pub struct Group {
     pub load: Load,
     pub schedule: Schedule,
     pub backend: Backend,
+    pub connections: Connections,
+    pub content: Content,
+    /// Whether consumers expect its messages.
+    is_tracked: bool,
+    /// The earliest time for the next attempt after an error, with `connect_rate`.
+    next_connect: Cell<Instant>,
 }
 
-/// The client that the devices of a group share: the service that starts their operations, or their adapter.
+pub enum Connections {
+    /// Each device has its own.
+    Own,
+    Amqp(Pool<amqp::SharedClient>),
+    Gateway(Pool<gateway::Stream>),
+}
+
+/// The service that starts the operations of a group.
 pub enum Backend {
     None,
     Https(Service),
     Amqp(Box<amqp::C2dSender>),
-    Gateway(gateway::Adapter),
 }
 
 impl Group {
@@ -56,13 +70,41 @@ impl Group {
                 Backend::Amqp(Box::new(sender.context("cannot connect the sender of messages")?))
             }
             scenario if scenario.uses_service() => Backend::Https(worker.hub.service()?),
-            _ if load.protocol == Protocol::Gateway => {
-                Backend::Gateway(gateway::Adapter::default())
-            }
+
             _ => Backend::None,
         };
         let schedule = Schedule::new(&worker.job.plan, &load);
-        Ok(Self { worker, number, load, schedule, backend })
+        let connections = match load.protocol {
+            Protocol::Gateway => Connections::Gateway(Pool::new(&load, worker.job.shares)),
+            _ if load.multiplex > 1 => Connections::Amqp(Pool::new(&load, worker.job.shares)),
+            _ => Connections::Own,
+        };
+        let is_tracked = worker.job.plan.loads.iter().any(|consumers| consumers.expects(&load));
+        let (content, next_connect) = (Content::new(&load)?, Cell::new(Instant::now()));
+        Ok(Self {
+            worker,
+            number,
+            load,
+            schedule,
+            backend,
+            connections,
+            content,
+            is_tracked,
+            next_connect,
+        })
+    }
+
+    /// The time at which a device may connect again after an error.
+    fn plan_connect(&self) -> Instant {
+        let time = Instant::now() + Duration::from_millis(rand::random_range(RECONNECT_DELAY_MS));
+        let Some(rate) = self.load.connect_rate else { return time };
+        let turn = self.next_connect.get().max(Instant::now());
+        self.next_connect.set(turn + Duration::from_secs_f64(self.worker.job.shares as f64 / rate));
+        time.max(turn)
+    }
+
+    fn record(&self, due: Option<u64>, outcome: Outcome) {
+        self.worker.recorder.borrow_mut().record(self.number, due, self.worker.now(), outcome);
     }
 }
 
@@ -70,9 +112,9 @@ impl Group {
 pub enum Link {
     Mqtt(Rc<mqtt::Output>),
     /// `None` if the device only receives.
-    Amqp(Option<Box<amqp::SharedSender>>),
+    Amqp(Option<Rc<amqp::SharedSender>>),
     Https(Service),
-    Gateway,
+    Gateway(Rc<gateway::Stream>),
 }
 
 pub struct Connection {
@@ -86,8 +128,7 @@ pub struct Connection {
 enum End {
     Finished,
     Lost(anyhow::Error),
-    /// Contains the time at which the operation was due.
-    Reconnect(u64),
+    Reconnect(Stamp),
 }
 
 pub struct Device {
@@ -95,6 +136,11 @@ pub struct Device {
     /// The position of the device in its load.
     pub position: usize,
     pub credentials: Credentials,
+    /// Selects the address of the hub. It changes after an error, as a load balancer would choose another node.
+    pub host: Cell<usize>,
+    is_connected: Cell<bool>,
+    /// Running operations of other loads, for which the device stays connected.
+    guests: Cell<u32>,
     /// Tells the driver to close the connection.
     pub closing: Notify,
     /// Operations that are due, and those of them that were started or given up.
@@ -103,7 +149,7 @@ pub struct Device {
     is_finishing: Cell<bool>,
     /// Makes the task check its state and poll the driver.
     wakeup: Notify,
-    window: RefCell<Window>,
+    window: RefCell<Window<Stamp>>,
     last_key: Cell<u64>,
     /// Operations that wait for the driver.
     pending: RefCell<HashMap<u64, oneshot::Sender<anyhow::Result<()>>>>,
@@ -119,6 +165,9 @@ impl Device {
             group: group.clone(),
             position,
             credentials: worker.hub.credentials(index, load.protocol, load.auth)?,
+            host: Cell::new(position),
+            is_connected: Cell::new(false),
+            guests: Cell::new(0),
             closing: Notify::new(),
             released: Cell::new(0),
             taken: Cell::new(0),
@@ -143,7 +192,27 @@ impl Device {
     /// Makes one more operation due, or starts the closed loop.
     pub fn release(&self) {
         self.released.set(self.released.get() + 1);
+        if !self.is_connected.get() && self.group.load.offline == Offline::Skip {
+            self.give_up();
+        }
         self.wake();
+    }
+
+    /// Starts an operation of a service that targets the load of this device.
+    pub fn serve_load(self: &Rc<Self>, service: &Rc<Group>, due: u64) {
+        if !self.is_connected.get() {
+            return service.record(None, Outcome::Unsent);
+        }
+        let (device, service) = (self.clone(), service.clone());
+        device.guests.update(|count| count + 1);
+        tokio::task::spawn_local(async move {
+            let result =
+                timeout(service.worker.timeout(), operation::run_service(&service, &device, None))
+                    .await;
+            service.record(Some(due), result.map_or(Outcome::Unanswered, Outcome::from));
+            device.guests.update(|count| count - 1);
+            device.wake();
+        });
     }
 
     /// No more operations become due. The task ends after those that are due.
@@ -156,38 +225,35 @@ impl Device {
         self.wakeup.notify_one();
     }
 
-    /// Counts the operations that are left after the task has ended. Their latencies are unknown.
+    /// Counts the operations that are left. Their latencies are unknown.
     pub fn give_up(&self) {
-        let Group { worker, number, .. } = &*self.group;
-        let mut recorder = worker.recorder.borrow_mut();
-        let now = worker.now();
         while self.window.borrow_mut().pop().is_some() {
-            recorder.record(*number, None, now, Outcome::Unanswered);
+            self.group.record(None, Outcome::Unanswered);
         }
         while self.next_due().is_some() {
             self.taken.set(self.taken.get() + 1);
-            recorder.record(*number, None, now, Outcome::Unsent);
+            self.group.record(None, Outcome::Unsent);
         }
     }
 
-    /// Calls `send` with the identifier and the due time of each message that is due and fits into the window, until it
+    /// Calls `send` with the identifier and the stamp of each message that is due and fits into the window, until it
     /// returns false.
-    pub fn publish(&self, mut send: impl FnMut(u16, u64) -> bool) {
+    pub fn publish(&self, mut send: impl FnMut(u16, Stamp) -> bool) {
         let mut window = self.window.borrow_mut();
         let now = self.group.worker.now();
         while window.has_room(self.group.load.window)
-            && let Some(due) = self.take(now)
-            && send(window.add(due, now), due)
+            && let Some(stamp) = self.take(now)
+            && send(window.add(stamp, now), stamp)
         {}
-        if window.is_empty() && self.is_done() {
+        if window.is_empty() && self.is_done() && self.guests.get() == 0 {
             self.wake();
         }
     }
 
     /// Records the answer to a message of [`Self::publish`].
     pub fn acknowledge(&self, id: u16, now: u64, outcome: Outcome) -> Result<(), UnknownId> {
-        if let Some(due) = self.window.borrow_mut().remove(id)? {
-            self.record(due, now, outcome);
+        if let Some(stamp) = self.window.borrow_mut().remove(id)? {
+            self.record(stamp, now, outcome);
         }
         Ok(())
     }
@@ -195,8 +261,8 @@ impl Device {
     /// Records all unanswered messages of [`Self::publish`].
     pub fn end_messages(&self, outcome: impl Fn() -> Outcome) {
         let now = self.group.worker.now();
-        while let Some(due) = self.window.borrow_mut().pop() {
-            self.record(due, now, outcome());
+        while let Some(stamp) = self.window.borrow_mut().pop() {
+            self.record(stamp, now, outcome());
         }
     }
 
@@ -210,10 +276,16 @@ impl Device {
     pub fn expect_answer(&self, key: u64) -> impl Future<Output = anyhow::Result<()>> {
         let (sender, receiver) = oneshot::channel();
         self.pending.borrow_mut().insert(key, sender);
-        let guard = scopeguard::guard((), move |()| drop(self.pending.borrow_mut().remove(&key)));
+        let guard = scopeguard::guard((), move |()| {
+            let mut pending = self.pending.borrow_mut();
+            pending.remove(&key);
+            if pending.is_empty() {
+                pending.shrink_to_fit();
+            }
+        });
         async move {
             let _guard = guard;
-            receiver.await?
+            receiver.await.ok().context(LOST)?
         }
     }
 
@@ -252,7 +324,9 @@ impl Device {
                 if !load.reconnect {
                     return;
                 }
-                sleep(Duration::from_millis(rand::random_range(RECONNECT_DELAY_MS))).await;
+                self.host.set(rand::random::<u16>().into());
+                let turn = self.group.plan_connect().into();
+                while !self.is_done() && timeout_at(turn, self.wakeup.notified()).await.is_ok() {}
                 self.expire(worker.now());
                 if self.is_done() {
                     return;
@@ -261,18 +335,29 @@ impl Device {
                 connection = attempt.map_err(|error| worker.count_error(*number, &error)).ok();
                 continue;
             };
-            match self.serve(open).await {
+            self.is_connected.set(true);
+            let end = self.serve(open).await;
+            self.is_connected.set(false);
+            self.pending.take();
+            match end {
                 End::Finished => return,
                 End::Lost(error) => {
                     self.end_messages(|| Outcome::Failure(LOST.to_owned()));
                     worker.count_error(*number, &error.context("connection"));
+                    let address = self.credentials.target.address(self.host.get());
+                    worker
+                        .recorder
+                        .borrow_mut()
+                        .tally(*number)
+                        .disconnects
+                        .add(address.to_string(), 1);
                 }
-                End::Reconnect(due) => {
+                End::Reconnect(stamp) => {
                     let start = Instant::now();
                     let attempt = self.connect().await.map(|open| connection = Some(open));
                     let is_late = attempt.is_err() && start.elapsed() >= worker.timeout();
                     let outcome = if is_late { Outcome::Unanswered } else { attempt.into() };
-                    self.record(due, worker.now(), outcome);
+                    self.record(stamp, worker.now(), outcome);
                 }
             }
         }
@@ -280,20 +365,24 @@ impl Device {
 
     async fn serve(&self, Connection { link, mut driver }: Connection) -> End {
         let Group { worker, load, .. } = &*self.group;
-        let has_window =
-            load.scenario == Scenario::Telemetry && matches!(link, Link::Mqtt(_) | Link::Gateway);
+        let has_window = load.scenario == Scenario::Telemetry
+            && matches!(link, Link::Mqtt(_) | Link::Gateway(_));
         // One timer for all messages, which is set again only when it expires.
         let mut expiry = pin!(sleep(Duration::ZERO));
         let mut running = FuturesUnordered::new();
         loop {
             while !has_window && running.len() < load.window {
-                let Some(due) = self.take(worker.now()) else { break };
+                let Some(stamp) = self.take(worker.now()) else { break };
                 if load.scenario == Scenario::Reconnect {
-                    return End::Reconnect(due);
+                    return End::Reconnect(stamp);
                 }
-                running.push(self.perform(&link, due));
+                running.push(self.perform(&link, stamp));
             }
-            if running.is_empty() && self.window.borrow().is_empty() && self.is_done() {
+            if running.is_empty()
+                && self.window.borrow().is_empty()
+                && self.is_done()
+                && self.guests.get() == 0
+            {
                 self.closing.notify_one();
                 let _ = timeout(CLOSE_TIMEOUT, driver).await;
                 return End::Finished;
@@ -314,27 +403,27 @@ impl Device {
     }
 
     /// Runs an operation and records it. Dropping the future records a failure.
-    fn perform(&self, link: &Link, due: u64) -> impl Future<Output = ()> {
+    fn perform(&self, link: &Link, stamp: Stamp) -> impl Future<Output = ()> {
         let worker = &self.group.worker;
         let guard = scopeguard::guard((), move |()| {
-            self.record(due, worker.now(), Outcome::Failure(LOST.to_owned()));
+            self.record(stamp, worker.now(), Outcome::Failure(LOST.to_owned()));
         });
         async move {
             // Boxed, because even an empty `FuturesUnordered` allocates the state of one operation.
-            let operation = Box::pin(operation::run(self, link, due));
+            let operation = Box::pin(operation::run(self, link, stamp));
             let result = timeout(worker.timeout(), operation).await;
             scopeguard::ScopeGuard::into_inner(guard);
             let outcome = result.map_or(Outcome::Unanswered, Outcome::from);
             let has_failed = matches!(outcome, Outcome::Failure(_));
-            self.record(due, worker.now(), outcome);
+            self.record(stamp, worker.now(), outcome);
             if has_failed && self.group.schedule.is_closed_loop() {
                 sleep(FAILURE_DELAY).await;
             }
         }
     }
 
-    /// Returns the time of the next operation, if one is due.
-    fn take(&self, now: u64) -> Option<u64> {
+    /// Returns the next operation, if one is due.
+    fn take(&self, now: u64) -> Option<Stamp> {
         let due = if self.group.schedule.is_closed_loop() {
             (self.released.get() > 0 && !self.is_done()).then_some(now)?
         } else {
@@ -342,7 +431,7 @@ impl Device {
             self.next_due()?
         };
         self.taken.set(self.taken.get() + 1);
-        Some(due)
+        Some(self.group.worker.create_stamp(due))
     }
 
     fn next_due(&self) -> Option<u64> {
@@ -354,7 +443,7 @@ impl Device {
     fn expire(&self, now: u64) {
         while let Some(due) = self.next_due().filter(|due| due + self.timeout() < now) {
             self.taken.set(self.taken.get() + 1);
-            self.record(due, now, Outcome::Unsent);
+            self.group.record(Some(due), Outcome::Unsent);
         }
     }
 
@@ -369,8 +458,8 @@ impl Device {
     fn expire_window(&self) -> Duration {
         let mut window = self.window.borrow_mut();
         let now = self.group.worker.now();
-        while let Some(due) = window.expire(now.saturating_sub(self.timeout())) {
-            self.record(due, now, Outcome::Unanswered);
+        while let Some(stamp) = window.expire(now.saturating_sub(self.timeout())) {
+            self.record(stamp, now, Outcome::Unanswered);
         }
         Duration::from_nanos(window.oldest().unwrap_or(now) + self.timeout() - now)
     }
@@ -385,9 +474,13 @@ impl Device {
             || !self.group.schedule.includes(self.position, self.taken.get())
     }
 
-    fn record(&self, due: u64, now: u64, outcome: Outcome) {
-        let Group { worker, number, .. } = &*self.group;
-        worker.recorder.borrow_mut().record(*number, Some(due), now, outcome);
+    fn record(&self, stamp: Stamp, now: u64, outcome: Outcome) {
+        let Group { worker, number, is_tracked, .. } = &*self.group;
+        let mut recorder = worker.recorder.borrow_mut();
+        if *is_tracked && matches!(outcome, Outcome::Success) {
+            recorder.tally(*number).acknowledged.insert(stamp.number);
+        }
+        recorder.record(*number, Some(stamp.due), now, outcome);
     }
 }
 

@@ -9,14 +9,16 @@ use std::time::Duration;
 use anyhow::{anyhow, bail, ensure};
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
-use rumqttc::{Packet, PubAck, Publish, Subscribe, SubscribeReasonCode};
+use rumqttc::{Packet, PubAck, Publish, Subscribe, SubscribeFilter, SubscribeReasonCode};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::device::{Connection, Device, Group, Link};
+use super::message::{CONTENT_ENCODING, CONTENT_TYPE, Stamp};
 use super::operation;
 use super::recorder::Outcome;
 use crate::mqtt::{self, Qos};
 use crate::plan::Scenario;
+use crate::sas::percent_encode;
 use crate::session::{self, io_kind};
 
 /// Seconds, as in the C SDK.
@@ -41,7 +43,7 @@ pub async fn connect(device: &Rc<Device>) -> anyhow::Result<Connection> {
     let credentials = &device.credentials;
     let stream = session::connect(
         &credentials.target,
-        device.position,
+        device.host.get(),
         &credentials.identity,
         KEEP_ALIVE,
         None,
@@ -49,18 +51,30 @@ pub async fn connect(device: &Rc<Device>) -> anyhow::Result<Connection> {
     let stream = stream.await.map_err(|error| anyhow!(error.kind()))?;
     let output = Rc::new(Output::default());
     let mut driver = drive(device.clone(), stream, output.clone()).boxed_local();
-    let filter = match device.group.load.scenario {
-        Scenario::TwinRead | Scenario::TwinReported => "$iothub/twin/res/#".to_owned(),
-        Scenario::TwinDesired => "$iothub/twin/PATCH/properties/desired/#".to_owned(),
-        Scenario::Methods => "$iothub/methods/POST/#".to_owned(),
-        Scenario::C2d => format!("devices/{}/messages/devicebound/#", device.id()),
-        _ => return Ok(Connection { link: Link::Mqtt(output), driver }),
-    };
+    let load = &device.group.load;
+    let filters = [
+        (
+            matches!(load.scenario, Scenario::TwinRead | Scenario::TwinReported),
+            "$iothub/twin/res/#".to_owned(),
+        ),
+        (
+            load.receives(Scenario::TwinDesired),
+            "$iothub/twin/PATCH/properties/desired/#".to_owned(),
+        ),
+        (load.receives(Scenario::Methods), "$iothub/methods/POST/#".to_owned()),
+        (load.receives(Scenario::C2d), format!("devices/{}/messages/devicebound/#", device.id())),
+    ];
+    let filters = Vec::from_iter(
+        filters
+            .into_iter()
+            .filter(|(is_needed, _)| *is_needed)
+            .map(|(_, path)| SubscribeFilter::new(path, Qos::AtLeastOnce)),
+    );
+    if filters.is_empty() {
+        return Ok(Connection { link: Link::Mqtt(output), driver });
+    }
     let answer = device.expect_answer(1);
-    output.push(&Packet::Subscribe(Subscribe {
-        pkid: 1,
-        ..Subscribe::new(filter, Qos::AtLeastOnce)
-    }))?;
+    output.push(&Packet::Subscribe(Subscribe { pkid: 1, filters }))?;
     tokio::select! {
         result = answer => result?,
         result = &mut driver => bail!("subscribe: {}", result.err().unwrap_or(anyhow!("closed"))),
@@ -117,13 +131,16 @@ async fn write_all(
 ) -> anyhow::Result<()> {
     let Group { worker, load, .. } = &*device.group;
     let mut header = None;
-    if load.scenario == Scenario::Telemetry {
-        let qos = if load.qos == 0 { Qos::AtMostOnce } else { Qos::AtLeastOnce };
+    let qos = if load.qos == 0 { Qos::AtMostOnce } else { Qos::AtLeastOnce };
+    if load.scenario == Scenario::Telemetry && !load.has_content() {
         let topic = load.topic.replace("{id}", device.id());
         header = Some(mqtt::publish_header(&topic, qos, load.size)?);
     }
     loop {
         let collect = poll_fn(|_| {
+            if load.has_content() {
+                push_content(device, output, qos)?;
+            }
             let mut bytes = worker.write_buffer.borrow_mut();
             let mut packets = output.0.borrow_mut();
             bytes.extend_from_slice(&packets);
@@ -131,9 +148,13 @@ async fn write_all(
             if let Some(header) = &header {
                 append_telemetry(&mut bytes, device, header);
             }
-            if bytes.is_empty() { Poll::Pending } else { Poll::Ready(std::mem::take(&mut *bytes)) }
+            if bytes.is_empty() {
+                Poll::Pending
+            } else {
+                Poll::Ready(anyhow::Ok(std::mem::take(&mut *bytes)))
+            }
         });
-        let mut bytes = collect.await;
+        let mut bytes = collect.await?;
         let write = async {
             // Without a limit, the packets of later operations would fill the memory.
             tokio::time::timeout(worker.timeout(), writer.write_all(&bytes)).await??;
@@ -148,17 +169,40 @@ async fn write_all(
     }
 }
 
+/// Adds the messages that are due, if each has its own properties or length.
+fn push_content(device: &Device, output: &Output, qos: Qos) -> anyhow::Result<()> {
+    let Group { worker, load, content, .. } = &*device.group;
+    let mut result = Ok(());
+    device.publish(|pkid, stamp| {
+        let mut message = content.create(worker, device.id(), stamp);
+        if message.is_json {
+            message
+                .properties
+                .extend([("$.ct", CONTENT_TYPE.into()), ("$.ce", CONTENT_ENCODING.into())]);
+        }
+        let bag = message
+            .properties
+            .iter()
+            .map(|(name, value)| format!("{}={}", percent_encode(name), percent_encode(value)));
+        let topic = load.topic.replace("{id}", device.id()) + &Vec::from_iter(bag).join("&");
+        result = output
+            .push(&Packet::Publish(Publish { pkid, ..Publish::new(topic, qos, message.body) }));
+        result.is_ok() && output.0.borrow().len() < WRITE_BYTES
+    });
+    result
+}
+
 /// Appends the messages that are due. All of them start with `header`.
 fn append_telemetry(bytes: &mut Vec<u8>, device: &Device, header: &[u8]) {
     let Group { worker, load, .. } = &*device.group;
-    device.publish(|id, due| {
+    device.publish(|id, stamp| {
         bytes.extend_from_slice(header);
         if load.qos > 0 {
             bytes.extend_from_slice(&id.to_be_bytes());
         }
         let start = bytes.len();
         bytes.resize(start + load.size, 0);
-        worker.fill_payload(&mut bytes[start..], due);
+        worker.fill_payload(&mut bytes[start..], stamp);
         bytes.len() < WRITE_BYTES
     });
 }
@@ -212,8 +256,8 @@ fn receive(device: &Device, output: &Output, message: Publish) -> anyhow::Result
     } else if topic.starts_with("$iothub/methods/POST/") {
         let topic = format!("$iothub/methods/res/200/?$rid={request}");
         output.push(&Packet::Publish(Publish::from_bytes(topic, Qos::AtMostOnce, payload)))?;
-    } else if let Some(key) = device.group.worker.stamp(&payload) {
-        device.resolve(key, Ok(()));
+    } else if let Some(stamp) = Stamp::read(&payload, device.group.worker.job.id) {
+        device.resolve(stamp.number, Ok(()));
     }
     Ok(())
 }

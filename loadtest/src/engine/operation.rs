@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::device::{Backend, Connection, Device, Group, Link};
+use super::message::{CONTENT_ENCODING, CONTENT_TYPE, Stamp};
 use super::{amqp, mqtt};
 use crate::http::Client;
 use crate::plan::{Scenario, Settlement};
@@ -45,33 +46,58 @@ struct UploadGrant {
 }
 
 /// Returns when the operation is complete.
-pub async fn run(device: &Device, link: &Link, due: u64) -> anyhow::Result<()> {
-    let Group { worker, load, backend, .. } = &*device.group;
+pub async fn run(device: &Device, link: &Link, stamp: Stamp) -> anyhow::Result<()> {
+    let Group { worker, load, content, .. } = &*device.group;
     let key = device.next_key();
     let patch = (load.scenario == Scenario::TwinReported).then(|| worker.json(load.size, key));
-    match (load.scenario, link, backend) {
-        (Scenario::Telemetry, Link::Amqp(Some(sender)), _) => {
-            amqp::send_telemetry(sender, worker.payload(load.size, due)).await
+    match (load.scenario, link) {
+        (Scenario::Telemetry, Link::Amqp(Some(sender))) => {
+            amqp::send_telemetry(sender, content.create(worker, device.id(), stamp)).await
         }
-        (Scenario::Telemetry, Link::Https(client), _) => {
-            let request = client.prepare("POST", &device_path(device, "messages/events"));
-            let request = request.body(worker.payload(load.size, due).into())?;
-            check(client.client().send(request).await?).map(drop)
+        (Scenario::Telemetry, Link::Https(client)) => {
+            let message = content.create(worker, device.id(), stamp);
+            let mut request = client.prepare("POST", &device_path(device, "messages/events"));
+            if message.is_json {
+                request = request
+                    .header("iothub-contenttype", CONTENT_TYPE)
+                    .header("iothub-contentencoding", CONTENT_ENCODING);
+            }
+            for (name, value) in message.properties {
+                request = request.header(format!("iothub-app-{name}"), value);
+            }
+            check(client.client().send(request.body(message.body.into())?).await?).map(drop)
         }
-        (Scenario::TwinRead | Scenario::TwinReported, Link::Mqtt(output), _) => {
+        (Scenario::TwinRead | Scenario::TwinReported, Link::Mqtt(output)) => {
             mqtt::request_twin(device, output, key, patch).await
         }
-        (Scenario::TwinRead | Scenario::TwinReported, Link::Amqp(Some(sender)), _) => {
+        (Scenario::TwinRead | Scenario::TwinReported, Link::Amqp(Some(sender))) => {
             amqp::request_twin(device, sender, key, patch).await
         }
-        (Scenario::TwinDesired, _, Backend::Https(service)) => {
+        (Scenario::TwinRead | Scenario::TwinReported, Link::Gateway(stream)) => {
+            stream.request_twin(device, patch).await
+        }
+        (Scenario::Uploads, Link::Https(client)) => upload(device, client, key).await,
+        _ => run_service(&device.group, device, Some(link)).await,
+    }
+}
+
+/// Runs an operation of the service of `group`, to which the device need not belong.
+pub async fn run_service(
+    group: &Group,
+    device: &Device,
+    link: Option<&Link>,
+) -> anyhow::Result<()> {
+    let Group { worker, load, backend, .. } = group;
+    let key = device.next_key();
+    match (load.scenario, backend) {
+        (Scenario::TwinDesired, Backend::Https(service)) => {
             let notification = device.expect_answer(key);
             let body = format!(r#"{{"properties":{{"desired":{}}}}}"#, worker.json(load.size, key));
             call(service, "PATCH", &format!("/twins/{}", percent_encode(device.id())), body)
                 .await?;
             notification.await
         }
-        (Scenario::Methods, _, Backend::Https(service)) => {
+        (Scenario::Methods, Backend::Https(service)) => {
             let payload = worker.json(load.size, key);
             let body = format!(r#"{{"methodName":"echo","payload":{payload}}}"#);
             let path = format!("/twins/{}/methods", percent_encode(device.id()));
@@ -80,10 +106,12 @@ pub async fn run(device: &Device, link: &Link, due: u64) -> anyhow::Result<()> {
             ensure!(answer.payload.load == key, "the answer belongs to another call");
             Ok(())
         }
-        (Scenario::C2d, _, Backend::Amqp(sender)) => {
+        (Scenario::C2d, Backend::Amqp(sender)) => {
             let settlement = device.expect_answer(key);
-            sender.send(worker, device.id(), worker.payload(load.size, key)).await?;
-            let Link::Https(client) = link else { return settlement.await };
+            sender
+                .send(worker, device.id(), worker.payload(load.size, Stamp { number: key, due: 0 }))
+                .await?;
+            let Some(Link::Https(client)) = link else { return settlement.await };
             let mut settlement = std::pin::pin!(settlement);
             loop {
                 let has_received = receive(device, client).await?;
@@ -95,7 +123,7 @@ pub async fn run(device: &Device, link: &Link, due: u64) -> anyhow::Result<()> {
                 }
             }
         }
-        (Scenario::Uploads, Link::Https(client), _) => upload(device, client, key).await,
+
         _ => bail!("the protocol does not support this scenario"),
     }
 }
@@ -109,7 +137,10 @@ pub fn receive_desired(device: &Device, patch: &[u8]) {
 
 /// Returns the settlement of a cloud-to-device message, and the key of the operation that it completes.
 pub fn settlement(device: &Device, body: &[u8]) -> (Settlement, Option<u64>) {
-    match (device.group.worker.stamp(body), device.group.load.settle) {
+    match (
+        Stamp::read(body, device.group.worker.job.id).map(|stamp| stamp.number),
+        device.group.load.settle,
+    ) {
         (Some(key), Settlement::Abandon) if device.abandon_once(key) => (Settlement::Abandon, None),
         (key, Settlement::Reject) => (Settlement::Reject, key),
         (key, _) => (Settlement::Complete, key),
@@ -118,7 +149,7 @@ pub fn settlement(device: &Device, body: &[u8]) -> (Settlement, Option<u64>) {
 
 /// Opens a connection, and checks the credentials with a request for messages.
 pub async fn connect_https(device: &Rc<Device>) -> anyhow::Result<Connection> {
-    let client = Client::new(device.credentials.target.clone(), device.position);
+    let client = Client::new(device.credentials.target.clone(), device.host.get());
     let host = device.group.worker.hub.name().to_owned();
     let client = Service::new(client, host, device.token().unwrap_or_default().to_owned());
     receive(device, &client).await?;
@@ -163,7 +194,7 @@ async fn upload(device: &Device, client: &Service, key: u64) -> anyhow::Result<(
     let request = http::Request::put(format!("{prefix}/{container_name}/{blob}{sas_token}"))
         .header("host", host)
         .header("x-ms-blob-type", "BlockBlob")
-        .body(worker.payload(load.size, key).into())?;
+        .body(worker.payload(load.size, Stamp { number: key, due: 0 }).into())?;
     let response = client.client().send(request).await?;
     check(response).context("the hub's own storage (--upload-storage local)")?;
     let body = json!({ "correlationId": correlation_id, "isSuccess": true, "statusCode": 201 });

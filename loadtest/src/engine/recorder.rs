@@ -1,11 +1,12 @@
 //! Collects the results of a thread, and sends them as one sample per second.
 
+use std::collections::BTreeMap;
 use std::mem::take;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc::UnboundedSender;
 
-use super::{Event, SECOND};
+use super::{Event, MessageSet, SECOND};
 use crate::plan::Plan;
 use crate::process;
 use crate::report::{Errors, Latencies};
@@ -42,6 +43,11 @@ pub struct Tally {
     pub last_completion: u64,
     /// Includes the warm-up, and errors of connections.
     pub errors: Errors,
+    pub disconnects: Errors,
+    /// If the plan has consumers: the telemetry that the hub has acknowledged, also in the warm-up.
+    pub acknowledged: MessageSet,
+    /// The events of each consumer.
+    pub received: BTreeMap<usize, MessageSet>,
     /// Histograms, as returned by [`Latencies::pairs`].
     pub latencies: Vec<(u64, u64)>,
     pub warmup_latencies: Vec<(u64, u64)>,
@@ -126,6 +132,11 @@ impl Recorder {
     pub fn count_error(&mut self, load: usize, now: u64, kind: String) {
         self.advance(now);
         self.loads[load].tally.errors.add(kind, 1);
+    }
+
+    /// The tally of the current second.
+    pub fn tally(&mut self, load: usize) -> &mut Tally {
+        &mut self.loads[load].tally
     }
 
     pub fn record_lag(&mut self, due: u64, now: u64) {

@@ -8,15 +8,15 @@ use std::collections::VecDeque;
 const IDS: usize = u16::MAX as usize;
 
 #[derive(Clone, Copy)]
-struct Message {
-    due: u64,
+struct Message<T> {
+    stamp: T,
     sent: u64,
 }
 
 #[derive(Default)]
-pub struct Window {
+pub struct Window<T> {
     /// In the order of their identifiers. `None` if a message was acknowledged before an older one.
-    messages: VecDeque<Option<Message>>,
+    messages: VecDeque<Option<Message<T>>>,
     /// The identifier of the oldest message, minus 1.
     first: usize,
     count: usize,
@@ -29,7 +29,7 @@ pub struct Window {
 #[error("acknowledgement of a message that is not in flight")]
 pub struct UnknownId;
 
-impl Window {
+impl<T: Copy> Window<T> {
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -39,30 +39,30 @@ impl Window {
     }
 
     /// Returns the identifier of a new message. The window must have room.
-    pub fn add(&mut self, due: u64, sent: u64) -> u16 {
+    pub fn add(&mut self, stamp: T, sent: u64) -> u16 {
         let id = (self.first + self.messages.len()) % IDS + 1;
-        self.messages.push_back(Some(Message { due, sent }));
+        self.messages.push_back(Some(Message { stamp, sent }));
         self.count += 1;
         id as u16
     }
 
-    /// Removes an acknowledged message, and returns the time at which it was due. `None` if it was given up before.
-    pub fn remove(&mut self, id: u16) -> Result<Option<u64>, UnknownId> {
+    /// Removes an acknowledged message, and returns its stamp. `None` if it was given up before.
+    pub fn remove(&mut self, id: u16) -> Result<Option<T>, UnknownId> {
         let position = usize::from(id).checked_sub(1).ok_or(UnknownId)?;
-        let due = self.take((position + IDS - self.first) % IDS);
-        if due.is_none() {
+        let stamp = self.take((position + IDS - self.first) % IDS);
+        if stamp.is_none() {
             self.expired = self.expired.checked_sub(1).ok_or(UnknownId)?;
         }
-        Ok(due)
+        Ok(stamp)
     }
 
-    /// Removes the oldest message, and returns the time at which it was due.
-    pub fn pop(&mut self) -> Option<u64> {
+    /// Removes the oldest message, and returns its stamp.
+    pub fn pop(&mut self) -> Option<T> {
         self.take(0)
     }
 
-    /// Gives up the oldest message if it was sent before `limit`, and returns the time at which it was due.
-    pub fn expire(&mut self, limit: u64) -> Option<u64> {
+    /// Gives up the oldest message if it was sent before `limit`, and returns its stamp.
+    pub fn expire(&mut self, limit: u64) -> Option<T> {
         self.oldest().filter(|sent| *sent < limit)?;
         self.expired += 1;
         self.pop()
@@ -73,14 +73,14 @@ impl Window {
         self.messages.front()?.map(|message| message.sent)
     }
 
-    fn take(&mut self, position: usize) -> Option<u64> {
+    fn take(&mut self, position: usize) -> Option<T> {
         let message = self.messages.get_mut(position)?.take()?;
         self.count -= 1;
         while let Some(None) = self.messages.front() {
             self.messages.pop_front();
             self.first = (self.first + 1) % IDS;
         }
-        Some(message.due)
+        Some(message.stamp)
     }
 }
 

@@ -5,13 +5,32 @@ use crate::report::LatencySummary;
 use crate::results::{HubPoint, LoadPoint, LoadResult, Run};
 
 const MIB: f64 = (1 << 20) as f64;
+/// About two for each pixel of a chart.
+const POINTS_MAX: usize = 900;
 const ERROR_COLOR: &str = "#c62828";
 const GUIDE_COLOR: &str = "#7b8694";
 
 type Points = Vec<(f64, Option<f64>)>;
 
 fn solid(label: &str, color: &'static str, points: Points) -> Line {
-    Line { label: label.to_owned(), color, is_dashed: false, points }
+    Line { label: label.to_owned(), color, is_dashed: false, points: thin(points) }
+}
+
+/// Keeps the lowest and the highest value of each stretch, so that the page of a long run is small and still shows every peak.
+fn thin(points: Points) -> Points {
+    if points.len() <= POINTS_MAX {
+        return points;
+    }
+    let stretches = points.chunks(points.len().div_ceil(POINTS_MAX / 2));
+    let extremes = stretches.flat_map(|stretch| {
+        let mut known = Vec::from_iter(stretch.iter().filter_map(|(x, y)| Some((*x, (*y)?))));
+        known.sort_by(|one, other| one.1.total_cmp(&other.1));
+        let mut ends = [known.first(), known.last()]
+            .map(|end| end.map_or(stretch[0], |(x, y)| (*x, Some(*y))));
+        ends.sort_by(|one, other| one.0.total_cmp(&other.0));
+        ends
+    });
+    extremes.collect()
 }
 
 fn dashes(label: &str, color: &'static str, points: Points) -> Line {

@@ -9,7 +9,7 @@ use crate::coordinator::{self, NoConnection, Setup};
 use crate::duration;
 use crate::engine::{LOST, UNANSWERED, UNSENT};
 use crate::hub::{GATEWAY_PORT, Hub, HubArgs};
-use crate::plan::{Auth, Load, Plan, Protocol, Scenario, Settlement, TELEMETRY_TOPIC};
+use crate::plan::{Load, Plan, Protocol, Scenario, TELEMETRY_TOPIC};
 use crate::process::Usage;
 use crate::report::{D2cReport, Errors, ProcessReport};
 use crate::results::{HubUsage, Run};
@@ -129,26 +129,21 @@ impl D2cArgs {
         check_files(self.devices as usize, "run several generators with different --first")?;
         let load = Load {
             name: "d2c".to_owned(),
-            scenario: Scenario::Telemetry,
             protocol: match (self.target.ws, self.target.tls) {
                 (true, _) => Protocol::MqttWs,
                 (false, true) => Protocol::Mqtt,
                 (false, false) => Protocol::MqttTcp,
             },
-            auth: Auth::Sas,
             devices: self.devices as usize,
             rate: self.rate,
-            every: None,
             window: self.window().into(),
             size: self.size as usize,
-            settle: Settlement::Complete,
-            start: None,
-            stop: None,
             count: self.messages,
             qos: self.qos,
             topic: self.topic.clone(),
             connect_rate: self.connect_rate,
             reconnect: self.reconnect,
+            ..Load::new(Scenario::Telemetry)?
         };
         let plan = Plan {
             name: load.name.clone(),
@@ -177,12 +172,14 @@ impl D2cArgs {
             mqtts_port: port,
             amqps_port: port,
             https_port: self.https_port,
+            gateway_host: Vec::new(),
             gateway_port: GATEWAY_PORT,
         };
         Setup {
             create: self.create,
             threads: self.threads,
             agents: Vec::new(),
+            agent_wait: 0,
             pid: self.pid.clone(),
             metrics: Vec::new(),
             hub,

@@ -7,12 +7,14 @@ use anyhow::{Context as _, ensure};
 
 use crate::page;
 use crate::results::{Results, Run};
+use crate::verdict::{Threshold, Verdict};
 
 const EXAMPLES: &str = "\
 Example:
   ironhub-loadtest run telemetry --data-dir DIR --name before --output before.json
   ironhub-loadtest run telemetry --data-dir DIR --name after --output after.json
-  ironhub-loadtest report before.json after.json --html both.html";
+  ironhub-loadtest report before.json after.json --html both.html
+  ironhub-loadtest report after.json --baseline before.json --threshold 'p99<1.2x'";
 
 #[derive(Debug, Clone, clap::Args)]
 #[command(next_help_heading = "Output")]
@@ -31,6 +33,51 @@ pub struct OutputArgs {
     svg: Option<PathBuf>,
 }
 
+#[derive(Debug, Clone, clap::Args)]
+#[command(next_help_heading = "Verdict")]
+pub struct GateArgs {
+    /// Exit with 1 unless this holds for each load: 'p99<50ms', 'rate>900', 'errors<0.1%', or 'p99<1.2x' of the baseline.
+    /// 'NAME: p99<50ms' applies to one load. Can be repeated
+    #[arg(long = "threshold", value_name = "CONDITION")]
+    pub thresholds: Vec<Threshold>,
+
+    /// Compare with an earlier run, from a file that --output wrote. Loads are matched by name
+    #[arg(long, value_name = "FILE")]
+    baseline: Option<PathBuf>,
+}
+
+impl GateArgs {
+    /// Returns the baseline for a run with this name and these loads. Finds mistakes before the run.
+    pub fn prepare(&self, name: &str, loads: &[&str]) -> anyhow::Result<Option<Run>> {
+        for load in self.thresholds.iter().flat_map(|threshold| &threshold.load) {
+            ensure!(
+                loads.contains(&load.as_str()),
+                "a threshold names the load \"{load}\", but the loads are {loads:?}"
+            );
+        }
+        let Some(path) = &self.baseline else {
+            ensure!(
+                !self.thresholds.iter().any(Threshold::needs_baseline),
+                "a threshold with a factor requires --baseline"
+            );
+            return Ok(None);
+        };
+        let mut runs = read_results(path)?.runs;
+        if runs.len() > 1 {
+            runs.retain(|run| run.name == name);
+        }
+        let run = runs
+            .pop()
+            .with_context(|| format!("{} has no run named \"{name}\"", path.display()))?;
+        ensure!(
+            run.loads.iter().any(|result| loads.contains(&&*result.load.name)),
+            "{} has none of the loads {loads:?}",
+            path.display()
+        );
+        Ok(Some(run))
+    }
+}
+
 /// Show the JSON files of earlier runs side by side
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_long_help = EXAMPLES)]
@@ -38,6 +85,9 @@ pub struct ReportArgs {
     /// Files that `run` or `compare` wrote with --output
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
+
+    #[command(flatten)]
+    gate: GateArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -65,7 +115,7 @@ impl OutputArgs {
         Ok(is_complete)
     }
 
-    /// Returns true if no run had errors.
+    /// Returns true if all runs have passed.
     pub fn finish(&self, results: &Results) -> anyhow::Result<bool> {
         if self.json {
             println!("{}", serde_json::to_string(results)?);
@@ -92,19 +142,36 @@ fn write_file(path: &Path, text: String) -> anyhow::Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 
+fn read_results(path: &Path) -> anyhow::Result<Results> {
+    let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    serde_json::from_slice(&text)
+        .with_context(|| format!("{} is not a result of `run` or `compare`", path.display()))
+}
+
+/// Returns false only if it has judged the runs again, and one has failed.
 pub fn run(args: ReportArgs) -> anyhow::Result<bool> {
     let mut all = Results::default();
     for path in &args.files {
-        let text = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let results: Results = serde_json::from_slice(&text)
-            .with_context(|| format!("{} is not a result of `run` or `compare`", path.display()))?;
+        let results = read_results(path)?;
         all.runs.extend(results.runs);
         all.comparison = results.comparison.filter(|_| args.files.len() == 1);
     }
     args.output.check()?;
+    let is_gate = !args.gate.thresholds.is_empty() || args.gate.baseline.is_some();
+    for run in all.runs.iter_mut().filter(|_| is_gate) {
+        let baseline = args.gate.prepare(
+            &run.name,
+            &Vec::from_iter(run.loads.iter().map(|result| &*result.load.name)),
+        )?;
+        let verdict = Verdict::new(run, &args.gate.thresholds, baseline.as_ref());
+        if args.gate.thresholds.is_empty() {
+            run.verdict.changes = verdict.changes;
+        } else {
+            run.verdict = verdict;
+        }
+    }
     if !args.output.json {
         all.runs.iter().for_each(|run| println!("{}", run.text()));
     }
-    args.output.finish(&all)?;
-    Ok(true)
+    Ok(args.output.finish(&all)? || !is_gate)
 }

@@ -7,11 +7,12 @@ use clap::ValueEnum as _;
 use serde::Serialize;
 use toml::{Table, Value};
 
-use super::render::OutputArgs;
+use super::render::{GateArgs, OutputArgs};
 use crate::coordinator::{self, Setup};
 use crate::duration::{parse_fraction, parse_seconds};
-use crate::plan::{Auth, Protocol, Scenario, ScenarioFile, Settlement};
+use crate::plan::{Auth, Protocol, Scenario, ScenarioFile, Settlement, Stage};
 use crate::results::Results;
+use crate::verdict::Verdict;
 
 const SWEEP_KEYS: [&str; 6] = ["devices", "rate", "size", "window", "protocol", "auth"];
 
@@ -32,6 +33,9 @@ Examples:
     ironhub-loadtest run telemetry consumers --rate 2000 --data-dir DIR --create --pid PID --html run.html
   Find the maximum rate of twin patches over AMQP with client certificates:
     ironhub-loadtest run twin-reported --protocol amqp --auth x509 --window 4 --data-dir DIR --create
+  Fail a CI job if the hub is slow, or slower than in a stored run:
+    ironhub-loadtest run telemetry --rate 2000 --data-dir DIR --baseline last.json --threshold 'p99<50ms' --threshold 'p50<1.5x'
+
   Plot how the cost depends on the payload:
     ironhub-loadtest run telemetry --sweep size=64,1024,16384 --rate 2000 --data-dir DIR --pid PID --svg size.svg
   Run a scenario file, whose keys are the options under \"Load\":
@@ -72,6 +76,9 @@ pub struct RunArgs {
     sweep: Option<String>,
     #[command(flatten)]
     load: LoadArgs,
+
+    #[command(flatten)]
+    gate: GateArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -88,12 +95,20 @@ pub struct LoadArgs {
     /// Authentication of the devices; x509 uses self-signed certificates [default: sas]
     #[arg(long)]
     auth: Option<Auth>,
-    /// Number of devices of each load; each one has its own connection [default: 100]
+    /// Number of devices of each load [default: 100]
     #[arg(long, value_name = "N")]
     devices: Option<u32>,
+    /// Devices that share one connection: up to 1000 over AMQP, and 10000 over gateway [default: 1; 10000 for gateway]
+    #[arg(long, value_name = "N")]
+    multiplex: Option<u32>,
+
     /// Operations per second of each load (open loop)
     #[arg(long, value_name = "PER_SECOND")]
     rate: Option<f64>,
+    /// Change the rate linearly, from --rate or 0, to these rates at these times: 1m=500,5m=500,6m=0
+    #[arg(long, value_name = "TIME=RATE", value_delimiter = ',', value_parser = parse_stage, conflicts_with = "every")]
+    ramp: Option<Vec<Stage>>,
+
     /// Time between bursts, in which all devices start one operation (open loop) [default for reconnect: 5s]
     #[arg(long, value_name = "DURATION", value_parser = parse_fraction, conflicts_with = "rate")]
     every: Option<f64>,
@@ -104,13 +119,22 @@ pub struct LoadArgs {
     /// Payload size in bytes [default: 256; 40 for twins, 65536 for uploads]
     #[arg(long, value_name = "BYTES")]
     size: Option<u32>,
+    /// Send this JSON object as telemetry. ${id} is the device, ${1..9} a random integer, and ${a|b} a random choice
+    #[arg(long, value_name = "JSON", conflicts_with = "size")]
+    body: Option<String>,
+
+    /// Add an application property to telemetry, with the placeholders of --body. Can be repeated
+    #[arg(long = "property", value_name = "NAME=VALUE", value_parser = parse_property)]
+    #[serde(skip)]
+    properties: Vec<(String, Value)>,
+
     /// QoS of telemetry over MQTT; with 0, a message has succeeded when it is written to the socket [default: 1]
     #[arg(long)]
     qos: Option<u8>,
     /// Settlement of cloud-to-device messages; MQTT can only complete [default: complete]
     #[arg(long)]
     settle: Option<Settlement>,
-    /// Duration of the measurement [default: 10s]
+    /// Duration of the measurement, up to 3 days [default: 10s, or until the end of --ramp]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     #[serde(skip)]
     duration: Option<u32>,
@@ -122,6 +146,19 @@ pub struct LoadArgs {
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     #[serde(skip)]
     timeout: Option<u32>,
+}
+
+fn parse_stage(text: &str) -> Result<Stage, String> {
+    let (time, rate) = text.split_once('=').ok_or("must be TIME=RATE, such as 30s=1000")?;
+    Ok(Stage {
+        at: parse_seconds(time)?,
+        rate: rate.parse().map_err(|_| "the rate must be a number")?,
+    })
+}
+
+fn parse_property(text: &str) -> Result<(String, Value), String> {
+    let (name, value) = text.split_once('=').ok_or("must be NAME=VALUE")?;
+    Ok((name.to_owned(), value.into()))
 }
 
 impl LoadArgs {
@@ -139,16 +176,25 @@ impl LoadArgs {
                 bail!("'{name}' is not a scenario; use one TOML file, or names from `run --help`");
             }
         }
-        file.set(&Table::try_from(self)?);
-        file.duration = self.duration.or(file.duration);
+        let mut keys = Table::try_from(self)?;
+        if !self.properties.is_empty() {
+            keys.insert("properties".into(), Table::from_iter(self.properties.clone()).into());
+        }
+        file.set(&keys);
+        file.duration = self.duration.or(file.duration).or(self
+            .ramp
+            .iter()
+            .flatten()
+            .map(|stage| stage.at)
+            .max());
         file.warmup = self.warmup.or(file.warmup);
         file.timeout = self.timeout.or(file.timeout);
         Ok(file)
     }
 }
 
-/// Returns true if there were no errors.
-pub async fn run(args: RunArgs) -> anyhow::Result<bool> {
+/// Returns true if all runs have passed.
+pub async fn run(mut args: RunArgs) -> anyhow::Result<bool> {
     let mut file = args.load.scenario_file(&args.scenarios)?;
     file.name = args.name.or(file.name);
     args.output.check()?;
@@ -177,10 +223,16 @@ pub async fn run(args: RunArgs) -> anyhow::Result<bool> {
     } else {
         plans.push((file.plan()?, None));
     }
+    args.gate.thresholds.append(&mut file.thresholds);
+    let baselines = plans.iter().map(|(plan, _)| {
+        args.gate.prepare(&plan.name, &Vec::from_iter(plan.loads.iter().map(|load| &*load.name)))
+    });
+    let baselines = baselines.collect::<anyhow::Result<Vec<_>>>()?;
     let mut results = Results::default();
-    for (plan, sweep) in plans {
+    for ((plan, sweep), baseline) in plans.into_iter().zip(baselines) {
         let mut run = coordinator::measure(&args.setup, &plan, &file.command).await?;
         run.sweep = sweep;
+        run.verdict = Verdict::new(&run, &args.gate.thresholds, baseline.as_ref());
         if !args.output.add(&mut results, run)? {
             break;
         }

@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+import routing
 from event_collector import EventCollector
 from waiting import until
 
@@ -278,3 +279,72 @@ def test_mosquitto_gets_the_same_work(hub, tmp_path):
     ]
     assert "p99 ms" in [ratio["name"] for ratio in results["comparison"]["ratios"]]
     assert not list(tmp_path.iterdir())
+
+
+def test_thresholds_set_the_exit_status_and_the_report_begins_with_the_verdict(hub, tmp_path):
+    stored, page = tmp_path / "stored.json", tmp_path / "page.html"
+    run = ("run", "telemetry", *access(hub, "gate-"), "--create", "--devices", 4, "--warmup", 0, "--timeout", 60)
+    done = loadtest(*run, "--ramp", "2s=100", "--threshold", "p99<1h", "--output", stored)
+    assert done.returncode == 0 and done.stdout.startswith("PASSED 1 of 1"), done
+    (result,) = json.loads(stored.read_text())["runs"]
+    assert result["loads"][0]["succeeded"] == 100
+    version = hub.registry.request("GET", "/cluster").json["nodes"][0]["version"]
+    assert result["hub_version"] == version and "--threshold 'p99<1h'" in done.stdout
+
+    done = loadtest(
+        *run, "--rate", 5, "--duration", 1, "--baseline", stored, "--threshold", "rate>100x", "--html", page
+    )
+    assert done.returncode == 1 and done.stdout.startswith("FAILED 1 of 1") and "FAILED" in page.read_text(), done
+    assert loadtest("report", stored, "--baseline", stored, "--threshold", "p50<=1x").returncode == 0
+    assert loadtest("report", stored, "--threshold", "memory<1GB").returncode == 1, "it was not measured"
+
+
+def test_routes_see_the_bodies_and_properties_of_each_protocol(hub, tmp_path):
+    condition = "level = 'alarm' AND $body.t >= 40 AND STARTS_WITH($body.id, 'routed-')"
+    routing.put(
+        hub,
+        {
+            **routing.event_log("alarms"),
+            "routes": [routing.route("hot", "DeviceMessages", "alarms", condition=condition)],
+        },
+    )
+    loads = [
+        {"scenario": "telemetry", "protocol": protocol, "devices": 2, "rate": 10} for protocol in PROTOCOLS["telemetry"]
+    ]
+    file = scenario_file(tmp_path, [*loads, {"scenario": "consumers", "endpoint": "alarms"}])
+    options = (
+        "run",
+        file,
+        *access(hub, "routed-"),
+        "--create",
+        "--duration",
+        1,
+        "--body",
+        '{"id": "${id}", "t": ${40..50}}',
+    )
+    (run,) = measure(*options, "--property", "level=alarm", "--timeout", 60)["runs"]
+    assert run["loads"][-1]["succeeded"] == 50
+    (run,) = measure(*options, "--property", "level=info", "--timeout", 2, "--threshold", "errors<=100%", status=1)[
+        "runs"
+    ]
+    assert run["loads"][-1]["lost"] == sum(load["succeeded"] for load in run["loads"]) > 0
+
+
+def test_devices_share_connections_and_serve_services(hub, tmp_path):
+    fleet = {
+        "name": "fleet",
+        "scenario": "telemetry",
+        "protocol": "amqp",
+        "devices": 60,
+        "multiplex": 30,
+        "subscribe": True,
+    }
+    services = [{"scenario": name, "target": "fleet"} for name in ("methods", "c2d", "twin-desired")]
+    count = {
+        "at": 1,
+        "run": f"ss -Htn state established '( dport = :5671 and dst 127.0.0.1 )' | wc -l >{tmp_path}/sockets",
+    }
+    file = scenario_file(tmp_path, [{**load, "rate": 30} for load in (fleet, *services)], [count])
+    (run,) = measure("run", file, *access(hub, "shared-"), "--create", "--duration", 2, "--timeout", 60)["runs"]
+    assert [load["succeeded"] for load in run["loads"]] == [60] * 4
+    assert int((tmp_path / "sockets").read_text()) == 3, "two for the devices, and one for the sender of messages"
