@@ -61,6 +61,8 @@ nav:
       - operations/operators-guide.md
       - operations/cluster.md
       - operations/scaling.md
+      - operations/partitions.md
+      - operations/upgrades.md
       - operations/connections.md
       - operations/backup.md
       - operations/keys.md
@@ -87,6 +89,9 @@ nav:
           - operations/runbooks/moves-blocked.md
           - operations/runbooks/no-leader.md
           - operations/runbooks/no-spare-room.md
+          - operations/runbooks/too-few-partitions.md
+          - operations/runbooks/doubling-slow.md
+          - operations/runbooks/upgrade-not-finalized.md
           - operations/runbooks/node-down.md
           - operations/runbooks/nodes-share-host.md
           - operations/runbooks/old-key-valid.md

@@ -31,7 +31,8 @@ def render(*arguments, release="hub", namespace="iot", version=KUBERNETES[-1]):
 
 
 def only(objects, kind, suffix=""):
-    """Returns the single object of a kind whose name ends with `suffix`."""
+    """Returns the single object of a kind whose name ends with `suffix`. The agents of the load test need their suffix."""
+    objects = [o for o in objects if suffix or not o["metadata"]["name"].endswith("-agents")]
     found = [o for o in objects if o["kind"] == kind and o["metadata"]["name"].endswith(suffix)]
     assert len(found) == 1, f"{len(found)} objects of kind {kind} with the suffix {suffix!r}"
     return found[0]

@@ -1,6 +1,7 @@
 """Tests the chart on a real Kubernetes cluster. `cluster` starts this program."""
 
 import argparse
+import contextlib
 import json
 import os
 import pathlib
@@ -361,7 +362,34 @@ def reinstall(cluster):
     cluster.upgrade("--set", "replicas=3")
 
 
+def load_test(cluster):
+    """One Helm command runs a scenario file on three agents, and fails if a threshold does."""
+
+    def run(threshold):
+        cluster.upgrade(
+            *("--set", "replicas=3,loadTest.enabled=true,loadTest.agents=3"),
+            *("--set-file", f"loadTest.scenario={CHART.parents[2] / 'loadtest/scenarios/field-gateways.toml'}"),
+            *("--set", f"loadTest.options={{--duration=15,--threshold={threshold}}}"),
+        )
+
+    def read(container):
+        return cluster.kubectl("logs", "job/hub-load-test", "-c", container)
+
+    run("rate>1")
+    (result,) = json.loads(read("json"))["runs"]
+    assert result["generator"]["agents"] == 3 and result["hub"]["rss_peak"] > 0
+    assert "PASSED" in read("html") and read("html").strip().endswith("</html>")
+    print(read("run"))
+    with contextlib.suppress(RuntimeError):
+        run("rate>1000000")
+        raise AssertionError("Helm has succeeded in spite of the threshold")
+    assert "FAILED" in read("html")
+    assert "hub-agents" not in cluster.kubectl("get", "statefulsets,services")
+    cluster.upgrade("--set", "replicas=3")
+
+
 STEPS_WITHOUT_LOAD = {
+    "load test": load_test,
     "uninstall and install again": reinstall,
     "disaster: two lost volumes": disasters.recover,
     "disaster: restore a backup": disasters.restore,

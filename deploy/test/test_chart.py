@@ -84,10 +84,11 @@ def check_restricted(pod):
 
 
 def check_services(objects):
-    """Each service selects the pods of the hub, and its ports exist."""
-    template = only(objects, "StatefulSet")["spec"]["template"]
-    ports = {port["name"] for container in template["spec"]["containers"] for port in container.get("ports", [])}
+    """Each service selects the pods of the hub, or the agents of the load test, and its ports exist."""
     for service in (o for o in objects if o["kind"] == "Service"):
+        suffix = "-agents" if service["metadata"]["name"].endswith("-agents") else ""
+        template = only(objects, "StatefulSet", suffix)["spec"]["template"]
+        ports = {port["name"] for container in template["spec"]["containers"] for port in container.get("ports", [])}
         assert service["spec"]["selector"].items() <= template["metadata"]["labels"].items()
         assert {port["targetPort"] for port in service["spec"]["ports"]} <= ports
 
@@ -183,7 +184,7 @@ def test_all_pods_run_on_the_chosen_hosts():
         f"affinity.nodeAffinity={json.dumps(affinity)}",
     )
     found = [pod for document in objects for pod in pods(document)]
-    assert len(found) == 5
+    assert len(found) == 6
     for pod in found:
         assert pod["nodeSelector"] == values["nodeSelector"]
         assert pod["priorityClassName"] == values["priorityClassName"]
@@ -201,7 +202,7 @@ def test_the_memory_limit_can_be_lower_than_the_default():
 
 def test_quotas_and_other_users_are_possible():
     limited = [pod for document in render("-f", HERE / "values" / "quota.yaml") for pod in pods(document)]
-    assert len(limited) == 5
+    assert len(limited) == 6
     for pod in limited:
         for kind in ("requests", "limits"):
             assert pod["containers"][0]["resources"][kind].keys() == {"cpu", "memory"}

@@ -145,6 +145,9 @@ FIRING = [
     ),
     ("IronhubMovesBlocked", [('ironhub_cluster_moves{state="blocked"}', "2x60", "0x60")]),
     ("IronhubNoSpareRoom", [("ironhub_cluster_spare_room_missing", "1x60", "0x60")]),
+    ("IronhubTooFewPartitions", [("ironhub_cluster_doubling_due", "1x60", "0x60")]),
+    ("IronhubDoublingSlow", [("ironhub_cluster_splits_remaining", "1x60", "0x60")]),
+    ("IronhubUpgradeNotFinalized", [("ironhub_cluster_upgrade_open", "1x1500", "0x1500")]),
     ("IronhubReplicaBehind", [("ironhub_raft_lag_entries", "20000x60", "5x60")]),
     ("IronhubReplicaFailed", [("ironhub_partitions_failed", "1x60", "0x60")]),
     ("IronhubReplicasDiffer", [("ironhub_partitions_differing_total", "0x9 1x50", "1x60")]),
@@ -275,7 +278,8 @@ def test_alerts_fire_only_with_a_problem(name, lines, tmp_path):
         series = [{"series": with_target(line[0]), "values": line[column]} for line in lines]
         samples = [{"labels": "{}", "value": 1}] if expected else []
         expression = f'count(ALERTS{{alertname="{name}", alertstate="firing"}})'
-        checks = [{"expr": expression, "eval_time": "30m", "exp_samples": samples}]
+        time = "25h" if RULES[name].get("for") == "1d" else "30m"
+        checks = [{"expr": expression, "eval_time": time, "exp_samples": samples}]
         return {"interval": "1m", "input_series": series, "promql_expr_test": checks}
 
     file = tmp_path / "test.yaml"

@@ -38,8 +38,11 @@ def run(hub, folder, container):
         ":5671": f":{amqps}",
         ":8883": f":{mqtts}",
         "hub-$node.hub-nodes.iot.svc:9600": hub.admin,
+        "$(seq -s , -f 'hub-%g.hub-nodes.iot.svc:9600' 1)": hub.admin,
+        "hub-agents-%g.hub-agents.iot.svc": "127.76.%g.1",
+        "$any:7600": "127.76.0.1:7600",
         "hub-nodes.iot.svc:9600": hub.admin,
-        "ironhub-loadtest d2c": f"ironhub-loadtest d2c --port {mqtts} --https-port {https}",
+        "ironhub-loadtest agent": f"ironhub-loadtest agent --mqtts-port {mqtts} --amqps-port {amqps} --https-port {https}",
         "$(OWNER_KEY)": key,
     }
 
@@ -47,7 +50,7 @@ def run(hub, folder, container):
         for known, replacement in here.items():
             text = text.replace(known, replacement)
         text = re.sub(r"^/var/(?=backups/)|(?<= )/var/(?=lib/)", f"{folder.parent}/", text)
-        return re.sub(r"/tmp/(?=(hub|events|settings)\b)", f"{folder}/", text)
+        return re.sub(r"/tmp/(?=(hub|events|settings|report)\b)", f"{folder}/", text)
 
     environment = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HUB_SERVICE_HOST": "127.0.0.1"}
     environment |= {
@@ -143,10 +146,17 @@ def test_an_upgrade_without_the_hub_continues_only_if_it_removes_no_pod(
     assert status == expected and ("has no node above 1" in output) == is_reached, output
 
 
-def test_the_load_test_prints_a_report(hub, tmp_path):
-    values = "loadTest.enabled=true,loadTest.devices=5,loadTest.messagesPerSecond=50,loadTest.seconds=2"
-    status, output = run(hub, tmp_path, pod(render("--set", values), "-load-test"))
-    assert status == 0 and "acknowledged" in output, output
+@pytest.mark.parametrize(("threshold", "verdict"), [("errors<1", "PASSED"), ("rate>1000", "FAILED")])
+def test_the_load_test_prints_its_page_and_ends_with_its_verdict(hub, tmp_path, threshold, verdict):
+    options = f"--devices=5,--rate=50,--warmup=0,--duration=1,--threshold={threshold}"
+    objects = render("--set", f"replicas=1,loadTest.enabled=true,loadTest.options={{{options}}}")
+    (agent,) = only(objects, "StatefulSet", "-agents")["spec"]["template"]["spec"]["containers"]
+    (coordinator,) = only(objects, "Job", "-load-test")["spec"]["template"]["spec"]["initContainers"]
+    command = coordinator["command"]
+    background = agent["command"][2].replace("/tmp/hub", "/tmp/hub/agent")
+    command[2] = f"(set --; {background}) &\n{command[2]}\n{pod(objects, '-load-test')['command'][2]}"
+    status, output = run(hub, tmp_path, coordinator)
+    assert (status == 0) == (verdict == "PASSED") and verdict in output.partition("<html")[2], output
 
 
 def test_a_single_node_stops_immediately(hub, tmp_path):
@@ -164,3 +174,8 @@ def test_a_single_node_stops_immediately(hub, tmp_path):
         hook = {"command": [part.replace("/proc/1/fd/2", target) for part in command], "env": environment}
         status, output = run(hub, folder, hook)
         assert status == 0 and "although" not in log.read_text() + output, log.read_text() + output
+
+
+def test_the_job_doubles_the_partitions(hub, tmp_path):
+    status, output = run(hub, tmp_path, pod(render("--set", "partitions=4,doublePartitionsTo=8"), "-double"))
+    assert status == 0 and "the hub has 8 partitions" in output, output

@@ -1,5 +1,7 @@
 //! The replicated commands. The first byte is the kind, which is the number of the variant, and the rest is its content.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::blob::{BlobAction, BlobChange};
@@ -10,19 +12,18 @@ use ironhub_domain::partition::{
 
 use crate::wire::{BUFFER_BYTES, Choice, Inline, Packed, Payload, Required};
 
-/// The version of the commands and of the rules that apply them. The first new command or field after a release raises
-/// it, because older replicas would not know the command, or ignore the field.
-pub const COMMANDS_VERSION: u16 = 1;
-
 /// The kind of a batch of events for the built-in endpoint. It is not a [`Command`].
 pub const APPEND_EVENTS: u8 = 0x01;
 /// The kind of a command with its events, or of events for several event logs.
 pub const BUNDLE: u8 = 0x03;
+/// The kinds of the variants of [`SplitStep`].
+pub const SPLIT_STEPS: RangeInclusive<u8> = 0x70..=0x73;
 const BLOB: u8 = 0x60;
 /// A [`Command::Blob`] that deletes a blob, its uncommitted blocks, or a container.
 const DELETE_BLOB: u8 = 0x61;
 const PUT_DOCUMENT: u8 = 0x18;
 /// A [`Command::PutDocument`] with the list of nodes. It has the running time, without which no data expires.
+/// Or one with the layout, without which a split cannot end.
 const PUT_NODES: u8 = 0x62;
 
 choice!(Command {
@@ -80,12 +81,63 @@ message!(UpdateTwin {
 message!(PatchReported { 1 identity, 2 patch, 3 if_version, 4 limits as Required, 5 now, 6 number });
 message!(EnqueueC2d { 1 identity, 2 message, 3 expires, 4 now });
 
+/// A step of the split of a partition. It is not a [`Command`], because it handles records as bytes.
+#[derive(Clone, Debug)]
+pub enum SplitStep {
+    /// In the child: replaces some records.
+    Copy(RecordCopy),
+    /// In the parent: gives up the devices of the child for good.
+    Commit {
+        /// The new modulus of the partition.
+        modulus: u32,
+    },
+    /// In the parent: deletes records of these devices.
+    Delete {
+        /// The whole keys.
+        keys: Vec<Bytes>,
+    },
+    /// In the parent: ends the deletion.
+    Finish {
+        /// Keys and values of the counters of the remaining records.
+        counters: Vec<(Bytes, Bytes)>,
+    },
+}
+choice!(SplitStep { 0x70 Copy(..copy), 0x71 Commit { 1 modulus }, 0x72 Delete { 1 keys }, 0x73 Finish { 1 counters } });
+
+impl SplitStep {
+    /// Encodes the step for the replicated log.
+    pub fn encode(&self) -> Bytes {
+        encode_variant(self.variant(), self)
+    }
+
+    /// Returns `None` if the command is damaged, or of another kind.
+    pub fn decode(command: &Bytes) -> Option<Self> {
+        let (&kind, content) = command.split_first()?;
+        Self::read_variant(kind.into(), Payload::within(command, content))?.ok()
+    }
+}
+
+/// Records for a new partition. The parts of one attempt can be repeated, and all but the last can arrive in any order.
+#[derive(Clone, Debug)]
+pub struct RecordCopy {
+    /// Identifies the attempt: the term of the parent's leader.
+    pub term: u64,
+    /// The first key of the range that this part replaces, and the key after it. `None` in the last part, which has the counters.
+    pub range: Option<(Bytes, Bytes)>,
+    /// Keys and values.
+    pub rows: Vec<(Bytes, Bytes)>,
+}
+message!(RecordCopy { 1 term, 2 range, 3 rows });
+
 /// Whether an encoded command deletes data, or permits a later command to do so, such as the cursor of delivered events.
 pub fn frees_space(command: &[u8]) -> bool {
-    // TrimEvents, DeleteStream, MoveCursor, DeleteDevice, SweepC2d, PurgeC2d, DeleteModule.
+    // TrimEvents, DeleteStream, MoveCursor, DeleteDevice, SweepC2d, PurgeC2d, DeleteModule, and the steps of a parent.
     matches!(
         command.first(),
-        Some(&(0x02 | 0x04 | 0x05 | 0x09 | 0x34 | 0x35 | 0x41 | DELETE_BLOB | PUT_NODES))
+        Some(
+            &(0x02 | 0x04 | 0x05 | 0x09 | 0x34 | 0x35 | 0x41 | 0x71
+                ..=0x73 | DELETE_BLOB | PUT_NODES)
+        )
     )
 }
 
@@ -96,7 +148,7 @@ pub fn encode(command: &Command) -> Bytes {
         Command::Blob(blob) if is_deletion(&blob.action) => {
             encode_variant(DELETE_BLOB.into(), command)
         }
-        Command::PutDocument { kind: DocumentKind::Cluster, .. } => {
+        Command::PutDocument { kind: DocumentKind::Cluster | DocumentKind::Layout, .. } => {
             encode_variant(PUT_NODES.into(), command)
         }
         _ => encode_variant(command.variant(), command),

@@ -45,7 +45,7 @@ pub enum Effect {
     Repeatable,
     /// Must not be repeated. If its reply is lost, the caller gets `OutcomeUnknown`.
     Change,
-    /// Like `Change`. Also when leaders move, such requests take effect in the order in which a node issued them.
+    /// Like `Change`. Also when leaders move, such requests for a device take effect in the order in which a node issued them.
     OrderedChange,
 }
 

@@ -100,6 +100,7 @@ records! {
     "uncommitted blocks": Staging as Inline,
     "uncommitted block": StagedBlock as Inline,
     "file": FileRecord as Inline,
+    "state of splits": SplitState as Inline,
 }
 
 /// The position up to which an event log was delivered to its endpoint.
@@ -111,6 +112,20 @@ pub struct DeliveryCursor {
     pub sequence: u64,
 }
 message!(DeliveryCursor { 1 stream, 2 sequence });
+
+/// The progress of the splits in which a partition takes part.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SplitState {
+    /// As a child: the newest attempt to copy its records.
+    pub copy_term: u64,
+    /// As a child: this attempt is complete.
+    pub is_copied: bool,
+    /// As a parent: the modulus after its last split, or 0.
+    pub modulus: u32,
+    /// As a parent: it may still have records of the child.
+    pub is_deleting: bool,
+}
+message!(SplitState { 1 copy_term, 2 is_copied, 3 modulus, 4 is_deleting });
 
 /// The sequence numbers of one queue of notices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

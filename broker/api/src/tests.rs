@@ -161,13 +161,17 @@ fn only_commands_that_delete_data_free_space() {
 }
 
 #[test]
-fn a_full_disk_accepts_the_document_with_the_running_time_and_no_other() {
+fn a_full_disk_accepts_only_the_documents_with_the_running_time_and_the_layout() {
     for kind in DocumentKind::ALL {
         let document =
             Document { id: "a".into(), etag: "b".into(), body: Bytes::new(), label: String::new() };
         let command = Command::PutDocument { kind, document, mode: PutMode::Create };
         let encoded = commands::encode(&command);
-        assert_eq!(commands::frees_space(&encoded), kind == DocumentKind::Cluster, "{kind:?}");
+        assert_eq!(
+            commands::frees_space(&encoded),
+            matches!(kind, DocumentKind::Cluster | DocumentKind::Layout),
+            "{kind:?}"
+        );
         assert_eq!(commands::decode(&encoded), Ok(command));
     }
 }

@@ -1,5 +1,6 @@
 //! `ironhub cluster|node|partition`: shows and manages the nodes of a hub.
 
+mod doubling;
 pub(crate) mod rebalance;
 pub mod recover;
 mod removal;
@@ -18,6 +19,7 @@ use ironhub_api::replies::cluster::{
 use ironhub_client::{ClientError, retry};
 use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
 
+use super::confirmation::Confirmation;
 use super::duration::parse_seconds;
 use super::output::{join_ids, label, print_json};
 use super::{CommandError, table};
@@ -37,7 +39,10 @@ Check that all replicas have the same data, and that all copies of files are int
   ironhub cluster verify
 
 Shrink the hub to the nodes 1 to 6. To grow it, start more nodes with `ironhub serve --join`:
-  ironhub cluster resize 6 --wait";
+  ironhub cluster resize 6 --wait
+
+After all nodes have been upgraded, and when you no longer need a rollback:
+  ironhub cluster finalize";
 
 const NODE_EXAMPLES: &str = "\
 Restart node 2 without a visible pause:
@@ -56,6 +61,8 @@ pub enum ClusterCommand {
     Verify(ReportArgs),
     /// Remove all nodes with an id above N, and cancel the removal of the others
     Resize(removal::ResizeArgs),
+    /// End an upgrade: enable the version that all nodes have. No older program can use the data afterwards
+    Finalize(FinalizeArgs),
     /// Cancel all moves of replicas except repairs, and start no new ones
     PauseMoves(SourceArgs),
     /// Let replicas move again after pause-moves
@@ -83,6 +90,8 @@ pub enum NodeCommand {
 pub enum PartitionCommand {
     /// Make a node the leader of a partition. The hub leaves it there for at least 30 s, and moves others to stay balanced
     Transfer(TransferArgs),
+    /// Double the number of device partitions while the hub runs. This cannot be undone
+    Double(doubling::DoubleArgs),
 }
 
 /// Options of commands that report.
@@ -94,6 +103,14 @@ pub struct ReportArgs {
     /// Source of the status.
     #[command(flatten)]
     pub source: SourceArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct FinalizeArgs {
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
+    pub report: ReportArgs,
 }
 
 /// Options with a node id.
@@ -155,6 +172,7 @@ pub async fn run_cluster(
             args.source.check_same_hub().await?;
             refuse(verify::run(args).await?)
         }
+        ClusterCommand::Finalize(args) => finalize(args).await,
         ClusterCommand::Resize(args) => removal::resize(args).await,
         ClusterCommand::PauseMoves(source) | ClusterCommand::ResumeMoves(source) => {
             source.check_same_hub().await?;
@@ -169,6 +187,27 @@ pub async fn run_cluster(
         }
         ClusterCommand::Recover(args) => recover::run(args, recover).await,
     }
+}
+
+async fn finalize(
+    FinalizeArgs { confirmation, report }: &FinalizeArgs,
+) -> Result<(), CommandError> {
+    report.source.check_same_hub().await?;
+    let rest = report.source.connection.rest()?;
+    let effect = async {
+        let hub = rest.cluster().await?;
+        Ok(hub.find_upgrade().map(|newest| {
+            format!("The hub will work as version {newest}, and cannot return to {}.", hub.version)
+        }))
+    };
+    confirmation.ask(effect).await?;
+    let result = retry(async || rest.finalize_upgrade().await).await?;
+    if report.json {
+        return print_json(&result);
+    }
+    let when = if result.version == result.previous { "already" } else { "now" };
+    eprintln!("the hub {when} works as version {}", result.version);
+    Ok(())
 }
 
 /// Runs `node`.
@@ -201,7 +240,13 @@ pub async fn run_node(command: &NodeCommand) -> Result<(), CommandError> {
 
 /// Runs `partition`.
 pub async fn run_partition(command: &PartitionCommand) -> Result<(), CommandError> {
-    let PartitionCommand::Transfer(args) = command;
+    match command {
+        PartitionCommand::Transfer(args) => transfer(args).await,
+        PartitionCommand::Double(args) => doubling::run(args).await,
+    }
+}
+
+async fn transfer(args: &TransferArgs) -> Result<(), CommandError> {
     args.source.check_same_hub().await?;
     let partition = args.name.unwrap_or(GroupId(args.id.unwrap_or_default()).partition());
     args.source.connection.rest()?.transfer_partition(partition, args.to).await?;
@@ -327,7 +372,7 @@ fn show(status: &ClusterStatus) -> Result<(), CommandError> {
     if std::io::stdout().is_terminal() {
         println!();
     }
-    let heading = ["PARTITION", "LEADER", "REPLICAS", "LEARNERS", "INDEX", "SIZE"];
+    let heading = ["PARTITION", "LEADER", "REPLICAS", "LEARNERS", "INDEX", "SIZE", "DEVICES"];
     table::print(&heading, status.partitions.iter().map(partition_row))?;
     let moves = &status.moves;
     if !moves.replicas.is_empty() {
@@ -345,6 +390,9 @@ fn show(status: &ClusterStatus) -> Result<(), CommandError> {
             moves.replicas.len(),
             if is_blocked { " once none is blocked" } else { "" }
         );
+    }
+    if let Some(doubling) = &status.doubling {
+        eprintln!("doubling the partitions to {}: {}", doubling.to, doubling.step);
     }
     if moves.paused {
         eprintln!("warning: moves are paused; run `ironhub cluster resume-moves`");
@@ -393,6 +441,7 @@ fn partition_row(partition: &PartitionStatus) -> Vec<String> {
         join_ids(&partition.learners, ","),
         partition.applied_index.to_string(),
         HumanBytes(partition.bytes).to_string(),
+        partition.devices.to_string(),
     ]
 }
 
@@ -428,7 +477,7 @@ mod tests {
         };
         ClusterStatus {
             hub: Readiness::Ready,
-            lowest_version: 1,
+
             nodes: nodes.collect(),
             partitions: vec![partition],
             ..ClusterStatus::default()

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use hyper::Method;
 use ironhub_api::replies::cluster::{
-    ClusterStatus, FileVerification, Rebalancing, Removal, ReplicaComparison,
+    ClusterStatus, FileVerification, Finalization, Rebalancing, Removal, ReplicaComparison,
 };
 use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::version::ClusterVersion;
 
 use super::rest::Call;
 use super::{ClientError, RestClient, admin};
@@ -24,6 +25,16 @@ impl RestClient {
     /// The nodes and partitions of the hub.
     pub async fn cluster(&self) -> Result<ClusterStatus, ClientError> {
         self.fetch(Call::new(Method::GET, "/cluster")).await
+    }
+
+    /// The version that the hub works with. This also works if the rest of its status is too new for this program.
+    pub async fn cluster_version(&self) -> Result<ClusterVersion, ClientError> {
+        #[derive(serde::Deserialize)]
+        struct Status {
+            version: ClusterVersion,
+        }
+        let status: Status = self.fetch(Call::new(Method::GET, "/cluster")).await?;
+        Ok(status.version)
     }
 
     /// Moves the leaderships of a node away and keeps them away, or ends that.
@@ -67,6 +78,18 @@ impl RestClient {
             format!("/cluster/connections/rebalance?rate={per_second}"),
         ))
         .await
+    }
+
+    /// Begins to double the device partitions to `count`, unless the hub has that many. With `force`, it does not wait for consumers.
+    pub async fn double_partitions(&self, count: u32, force: bool) -> Result<(), ClientError> {
+        self.call(Call::new(Method::POST, format!("/cluster/double/{count}?force={force}")))
+            .await
+            .map(drop)
+    }
+
+    /// Lets the hub work with the version that all its nodes have. Fails unless all run, with the same version.
+    pub async fn finalize_upgrade(&self) -> Result<Finalization, ClientError> {
+        self.fetch(Call::new(Method::POST, "/cluster/finalize")).await
     }
 
     /// Makes a node the leader of a partition.

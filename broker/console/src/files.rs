@@ -21,6 +21,7 @@ files! {
     "pages/devices.js",
     "pages/enrollment_forms.js",
     "pages/first_minute.js",
+    "pages/growth.js",
     "pages/job_forms.js",
     "pages/jobs.js",
     "pages/message.js",

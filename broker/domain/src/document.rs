@@ -41,10 +41,12 @@ pub enum DocumentKind {
     LinkedHub,
     /// The authority that issues certificates to devices, with its key; a hub has at most one.
     DeviceAuthority,
+    /// The [layout](crate::partition::PartitionLayout) of the partitions, from their first doubling on.
+    Layout,
 }
 
 impl DocumentKind {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Configuration,
         Self::Job,
         Self::Transfer,
@@ -57,6 +59,7 @@ impl DocumentKind {
         Self::Registration,
         Self::LinkedHub,
         Self::DeviceAuthority,
+        Self::Layout,
     ];
 
     /// The number of this kind in records and commands. Numbers must never be reused.
@@ -69,6 +72,7 @@ impl DocumentKind {
             Self::Cluster => 6,
             Self::SharedFile => 7,
             Self::Settings => 5,
+            Self::Layout => 8,
             Self::Enrollment => 27,
             Self::EnrollmentGroup => 28,
             Self::Registration => 29,
@@ -86,7 +90,7 @@ impl DocumentKind {
         match self {
             Self::Configuration => CONFIGURATIONS_MAX,
             Self::Job | Self::Transfer => JOBS_MAX,
-            Self::Routing | Self::Settings | Self::DeviceAuthority => 1,
+            Self::Routing | Self::Settings | Self::DeviceAuthority | Self::Layout => 1,
             Self::Cluster => 2,
             Self::SharedFile => SHARED_FILES_MAX,
             Self::EnrollmentGroup => GROUPS_MAX,

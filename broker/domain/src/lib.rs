@@ -35,5 +35,6 @@ mod test_values;
 pub mod time;
 pub mod twin;
 pub mod upload;
+pub mod version;
 
 pub use error::HubError;

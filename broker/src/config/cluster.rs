@@ -48,6 +48,10 @@ pub struct ClusterArgs {
     /// Time after which a node that reaches no leader closes its connections, from 3 to 600 seconds [default: 10]
     #[arg(long, env = "IRONHUB_CLUSTER_ISOLATION_SECONDS", value_name = "DURATION", value_parser = parse_seconds)]
     pub cluster_isolation_seconds: Option<u64>,
+
+    /// Let the only node of a hub finalize an upgrade when it has started. With false, the old program can return [default: true]
+    #[arg(long, env = "IRONHUB_CLUSTER_AUTO_FINALIZE", value_name = "BOOL")]
+    pub cluster_auto_finalize: Option<bool>,
 }
 
 /// The `[cluster]` table.
@@ -62,6 +66,7 @@ pub(super) struct ClusterFile {
     pub host: Option<String>,
     #[serde(default, deserialize_with = "super::file::seconds")]
     pub isolation_seconds: Option<u64>,
+    pub auto_finalize: Option<bool>,
     pub replace_after_seconds: Option<serde_json::Value>,
     pub move_bytes_per_second: Option<u64>,
 }
@@ -82,6 +87,8 @@ pub struct ClusterConfig {
     pub host: String,
     /// Time for which sessions wait for a leader, and a leader for the sessions of a node.
     pub isolation: Duration,
+    /// Whether a node that is alone finalizes an upgrade.
+    pub auto_finalize: bool,
     /// Address of the listener for other nodes.
     pub listen: ListenAddr,
     /// Whether the operator chose this address. Otherwise a node that is alone works without it.
@@ -145,6 +152,7 @@ pub(super) fn merge(
         zone,
         host,
         isolation: Duration::from_secs(isolation),
+        auto_finalize: args.cluster_auto_finalize.or(file.auto_finalize).unwrap_or(true),
         listen,
         is_listener_required,
     })

@@ -105,7 +105,7 @@ fn help(setting: &Setting) -> String {
     let default = value_text(&setting.read(&HubSettings::default()));
     match (setting.key, &setting.rule) {
         ("hostname", _) => format!("Host name for certificates and connection strings [default: {default}]"),
-        ("hub.partitions", _) => format!("{purpose}, 1 to 1024; cannot be changed later [default: 4, or 32 with --advertise]"),
+        ("hub.partitions", _) => format!("{purpose}, 1 to 1024; `ironhub partition double` raises it later [default: 4, or 32 with --advertise]"),
         ("events.retention_bytes", _) => format!("{purpose} [default: unlimited]"),
         ("query.indexed_tags", _) => format!("{purpose}, such as floor,location.building; up to 16"),
         ("limits.profile", _) => "Sizes of twins and direct methods: `default`, or `classic` with 8 KB each [default: default]".into(),

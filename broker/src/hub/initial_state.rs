@@ -64,11 +64,7 @@ pub(crate) async fn bootstrap_hub(
     }
     let info =
         records::hub(store)?.context("the hub properties are missing after they were written")?;
-    anyhow::ensure!(
-        info.partitions == partitions,
-        "node.json specifies {partitions} partitions, but the hub was created with {}",
-        info.partitions
-    );
+
     let policies =
         records::policies(store)?.context("the policies are missing after they were written")?;
     if let Some(key) = &options.owner_key

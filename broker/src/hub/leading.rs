@@ -36,13 +36,7 @@ pub(super) fn start(
 ) {
     let idle = environment.config.passivate_after;
     let patience = environment.config.cluster.isolation;
-    for partition in leader.device_partitions() {
-        let leader = leader.clone();
-        actix_rt::spawn(async move {
-            let maintain = || leader.maintain_partition(partition, idle, patience);
-            scopes::follow(leader.state(), partition, maintain).await;
-        });
-    }
+    actix_rt::spawn(leader.clone().follow_partitions(idle, patience));
     let environment = environment.clone();
     let router = router.clone();
     let leader = leader.clone();

@@ -47,14 +47,15 @@ use crate::leader::blob_state::LeaseClock;
 use crate::leader::context::NodeCondition;
 use crate::links::{Lane, Network};
 use crate::net::tls::TicketKeys;
-use crate::partition::{Partition, Watermarks};
+use crate::partition::{Partitions, Watermarks};
 
 /// The parts of the node that the hub uses.
 #[derive(Clone)]
 pub(crate) struct Environment {
     pub(crate) config: Arc<Config>,
-    /// The system partition, and then all device partitions.
-    pub(crate) partitions: Vec<Partition>,
+    pub(crate) partitions: Partitions,
+    /// The number of device partitions, if this node creates the hub.
+    pub(crate) first_partitions: u32,
     /// The records of the complete replicas on this node.
     pub(crate) store: Arc<dyn StateStore>,
     pub(crate) watermarks: Watermarks,

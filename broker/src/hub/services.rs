@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::BoxFuture;
 use ironhub_api::requests::nodes::{Administer, HttpResponse, KeyUse};
 use ironhub_domain::HubError;
+use ironhub_domain::ids::DeviceId;
 
 use super::NodeDuties;
 use crate::blob::Storage;
@@ -59,6 +60,10 @@ impl NodeServices for Services {
 
     fn shed_connections(&self, count: usize, per_second: u32) -> usize {
         self.http.router.shed_connections(count, per_second)
+    }
+
+    fn prioritize_sessions(&self, device: &DeviceId) {
+        self.http.router.prioritize_sessions(device);
     }
 
     fn administer(&self, request: Administer) -> BoxFuture<'_, HttpResponse> {

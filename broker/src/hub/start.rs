@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use actix::Arbiter;
-use ironhub_domain::ids::{DeviceId, IdentityId};
+use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
@@ -39,7 +39,7 @@ use crate::net::{authorities, certificates, tls};
 use crate::router::{HubState, Router};
 use crate::{clock, metrics};
 use ironhub_domain::auth::{PolicySet, further_names};
-use ironhub_domain::partition::HubInfo;
+use ironhub_domain::partition::{HubInfo, PartitionLayout};
 
 /// Time after which the hub starts without the partitions that have no leader yet. Elections take about a second.
 const GATHER_TIME: Duration = Duration::from_secs(10);
@@ -77,10 +77,11 @@ pub(super) async fn run(
 async fn load_initial_state(environment: &Environment) -> anyhow::Result<InitialState> {
     let Environment { config, partitions, store, duties, .. } = environment;
     loop {
-        if partitions[0].led_term().is_some() {
+        if partitions.system().led_term().is_some() {
             let is_only_node = duties.take_over().await?;
-            let count = partitions.len() as u32 - 1;
-            return bootstrap_hub(&partitions[0], &**store, &config.hub, count, is_only_node).await;
+            let count = environment.first_partitions;
+            return bootstrap_hub(partitions.system(), &**store, &config.hub, count, is_only_node)
+                .await;
         }
         if let Some(initial) = initial_state::load(&**store)? {
             return Ok(initial);
@@ -111,7 +112,7 @@ impl Parts {
             &environment;
         let facts = NodeFacts::new(
             initial.settings.hostname.clone(),
-            partitions.len() as u32 - 1,
+            PartitionLayout::new(initial.info.partitions),
             initial.policies.clone(),
             initial.authorities.clone(),
             authorities::verify,
@@ -119,7 +120,7 @@ impl Parts {
             condition.clone(),
         );
         let workers: Vec<Arbiter> =
-            (0..config.workers).map(|_| start_worker(&partitions[0])).collect();
+            (0..config.workers).map(|_| start_worker(partitions.system())).collect();
         let state = HubState::new(
             facts.clone(),
             store.clone(),
@@ -177,14 +178,15 @@ impl Parts {
         let Self { environment, state, .. } = self;
         let began = Instant::now();
         loop {
-            let missing = environment.partitions.iter();
+            let missing = PartitionId::all(state.layout().active).map(|id| state.partition(id));
             let missing: Vec<_> = missing
                 .filter(|partition| state.links.leaders.get(partition.id()).is_none())
                 .collect();
             // A new leader applies the log first, which can take long.
             let node = Some(environment.network.node());
-            let is_coming =
-                missing.iter().any(|partition| partition.leadership().borrow().leader == node);
+            let is_coming = missing.iter().any(|partition| {
+                partition.leadership().borrow().leader == node && !partition.has_lead()
+            });
             let is_late = began.elapsed() >= GATHER_TIME && !is_coming;
             if self.leader.has_facts() && (missing.is_empty() || is_late) {
                 for partition in missing.iter().map(|partition| partition.id()) {
@@ -226,7 +228,7 @@ impl Parts {
             None => {
                 let dir = config.data_dir.clone();
                 let hostname = hostname.clone();
-                let system = self.environment.partitions[0].clone();
+                let system = self.environment.partitions.system().clone();
                 // The leader of the system partition renews them for all nodes.
                 Box::new(move || match certificates::list(&dir) {
                     all if system.led_term().is_none()
@@ -276,7 +278,7 @@ impl Parts {
         let Self { environment, facts, router, gate, .. } = self;
         let Environment { config, tickets, .. } = environment;
         let draining = self.drain.subscribe();
-        let events = Arc::new(HubEvents::new(info.clone(), self.leader.clone())?);
+        let events = Arc::new(HubEvents::new(info.clone(), self.leader.clone()));
         let mut amqp = AmqpOptions::new(router.clone(), events, draining.clone());
         amqp.handshake_timeout = config.handshake_timeout;
         amqp.pace = self.pace.clone();
@@ -353,7 +355,7 @@ impl Parts {
         let write = move |policies: &PolicySet| {
             write_hub_env(&dir, &hostname, &entity, policies, &endpoint.connection_strings(&host))
         };
-        if partitions[0].led_term().is_some() {
+        if partitions.system().led_term().is_some() {
             write(&self.router.policies())?;
         }
         let outbound = config.outbound.clone();
@@ -381,7 +383,7 @@ impl Parts {
         tracing::info!(
             %hostname,
             data_dir = %config.data_dir.display(),
-            partitions = self.facts.partitions,
+            partitions = self.leader.partition_count(),
             connection_strings = %config.data_dir.join("hub.env").display(),
             ca_file = ca_file.as_ref().map(|file| tracing::field::display(file.display())),
             "hub is ready"

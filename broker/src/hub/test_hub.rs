@@ -21,7 +21,7 @@ use ironhub_domain::c2d::{AckMode, C2dMessage, Delivery};
 use ironhub_domain::event::Event;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, NodeId, PartitionId};
-use ironhub_domain::partition::Stream;
+use ironhub_domain::partition::{KeyHash, PartitionLayout, Stream};
 use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode,
 };
@@ -32,7 +32,9 @@ use crate::client::sas::{KeyForm, expiry_from_now, token};
 use crate::config::LiveSettings;
 use crate::leader::context::{NodeCondition, NodeFacts};
 use crate::leader::{HubState, Leader};
-use crate::partition::{EventReader, GuardedStore, Partition, PartitionMachine, Watermarks};
+use crate::partition::{
+    EventReader, GuardedStore, Partition, PartitionMachine, Partitions, Watermarks,
+};
 use crate::router::Router;
 use crate::router::request::ConnectRequest;
 use ironhub_api::session::SessionStart;
@@ -96,7 +98,7 @@ impl TestHub {
     pub async fn without_leader_of(device: &str) -> Self {
         let disks = Disks::new();
         Self::start(&disks, HubSettings::default()).await.stop();
-        let partition = ironhub_cluster::placement::partition_of(device.as_bytes(), 2);
+        let partition = KeyHash::of(device).partition(PARTITIONS);
         Self::start_without(Some(partition), &disks, HubSettings::default()).await
     }
 
@@ -130,21 +132,20 @@ impl TestHub {
         let options = LogOptions { segment_bytes: 1 << 20, ..LogOptions::default() };
         let log = SegmentLog::open(Arc::new(disks.log.clone()), options).unwrap();
         let store: Arc<dyn StateStore> = Arc::new(disks.store.clone());
-        let watermarks = Watermarks::new(PARTITIONS);
+        let watermarks = Watermarks::default();
         let machines = PartitionMachine::create_all(PARTITIONS, &watermarks);
         let node = Node::start(config, Arc::new(log), store.clone(), machines, network.clone());
         let node = Arc::new(node.unwrap());
         let partitions =
-            PartitionId::all(PARTITIONS).map(|id| Partition::new(node.partition(id.group())));
-        let partitions = Vec::from_iter(partitions);
+            Partitions::new(Partition::new(node.partition(PartitionId::System.group())));
         let replicas = partitions.clone();
         let store: Arc<dyn StateStore> = GuardedStore::new(store, move |id| {
-            lost != Some(id) && (id == PartitionId::System || replicas[id.index()].is_complete())
+            lost != Some(id) && (id == PartitionId::System || replicas.get(id).is_complete())
         });
         let policies = PolicySet::defaults(|| POLICY_KEY.to_owned());
         let facts = NodeFacts::new(
             HOST.into(),
-            PARTITIONS,
+            PartitionLayout::new(PARTITIONS),
             policies,
             Vec::new(),
             verify,
@@ -199,7 +200,7 @@ impl TestHub {
     pub async fn events(&self, count: usize) -> Vec<Event> {
         let mut readers = Vec::new();
         for partition in PartitionId::devices(PARTITIONS) {
-            let log = self.watermarks.subscribe(partition, Stream::BUILT_IN).unwrap();
+            let log = self.watermarks.subscribe(partition, Stream::BUILT_IN);
             readers.push(EventReader::new(self.store.clone(), partition, Stream::BUILT_IN, log));
         }
         while readers.iter().map(|log| log.bounds().next_sequence).sum::<u64>() < count as u64 {

@@ -12,7 +12,6 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use ironhub_api::requests::reads::ReadBlobs;
 use ironhub_api::requests::steps::ChangeBlob;
-use ironhub_cluster::placement::partition_of;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::blob::{
@@ -20,6 +19,7 @@ use ironhub_domain::blob::{
     Staging, Stamp,
 };
 use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::KeyHash;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
@@ -63,7 +63,7 @@ pub(crate) struct PartitionBlobs {
 
 impl PartitionBlobs {
     pub(crate) fn new(leader: Leader, clock: Arc<LeaseClock>) -> Result<Arc<Self>, StorageError> {
-        for partition in leader.device_partitions() {
+        for partition in leader.blob_partitions() {
             match records::lease_clock(leader.state.store(), partition) {
                 Err(StorageError::NoLeader(_)) => {}
                 stored => clock.advance(stored?),
@@ -75,6 +75,11 @@ impl PartitionBlobs {
 }
 
 impl Leader {
+    /// The partitions that can have containers.
+    pub(super) fn blob_partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {
+        PartitionId::devices(self.state.layout().first)
+    }
+
     /// Answers a read of the storage. Also returns the stored time of the lease clock.
     pub(super) async fn read_blobs(
         &self,
@@ -132,7 +137,7 @@ impl ReplicatedState for PartitionBlobs {
     }
 
     fn partitions(&self) -> Vec<PartitionId> {
-        self.leader.device_partitions().collect()
+        self.leader.blob_partitions().collect()
     }
 
     fn leads(&self, partition: PartitionId) -> bool {
@@ -165,7 +170,7 @@ impl ReplicatedState for PartitionBlobs {
     }
 
     fn partition_of(&self, container: &str) -> PartitionId {
-        partition_of(container.as_bytes(), self.leader.partition_count())
+        KeyHash::of(container).partition(self.leader.state.layout().first)
     }
 }
 

@@ -12,11 +12,11 @@ use crate::partition::records;
 impl Leader {
     pub(super) async fn find_file_shards(&self) -> FileShards {
         let lists = join_all(
-            self.device_partitions().map(|partition| self.call(ListFileShards { partition })),
+            self.blob_partitions().map(|partition| self.call(ListFileShards { partition })),
         )
         .await;
         let mut all = FileShards::default();
-        for (partition, list) in self.device_partitions().zip(lists) {
+        for (partition, list) in self.blob_partitions().zip(lists) {
             match list {
                 Ok(shards) => all.used.extend(shards.into_iter().map(|shard| (partition, shard))),
                 Err(_) => all.unknown.push(partition),

@@ -134,9 +134,9 @@ impl Leader {
         self.state.facts()
     }
 
-    /// The number of device partitions.
+    /// The number of partitions that have devices.
     pub(crate) fn partition_count(&self) -> u32 {
-        self.facts().partitions
+        self.state.layout().active
     }
 
     pub(crate) fn device_partitions(&self) -> impl Iterator<Item = PartitionId> + use<> {

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::ids::PartitionId;
+use ironhub_domain::limits::PARTITIONS_MAX;
+use ironhub_domain::partition::PerPartition;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -31,16 +33,20 @@ impl PartialEq for Target {
 }
 
 /// For each partition: its leader, or the time at which this node lost contact with the last one.
+#[derive(Default)]
 pub(crate) struct Leaders {
-    partitions: Vec<watch::Sender<Result<Target, Instant>>>,
+    partitions: PerPartition<watch::Sender<Result<Target, Instant>>>,
     changes: watch::Sender<()>,
 }
 
 impl Leaders {
-    pub(super) fn new(count: u32) -> Self {
-        let partitions =
-            PartitionId::all(count).map(|_| watch::Sender::new(Err(Instant::now()))).collect();
-        Self { partitions, changes: watch::Sender::default() }
+    fn entry(&self, partition: PartitionId) -> &watch::Sender<Result<Target, Instant>> {
+        self.partitions.get_or_init(partition, || watch::Sender::new(Err(Instant::now())))
+    }
+
+    /// The partitions that have had a leader, or were asked for.
+    pub(crate) fn list(&self) -> impl Iterator<Item = PartitionId> {
+        self.partitions.iter().map(|(partition, _)| partition)
     }
 
     /// Notes that the node behind `link` leads a partition in `term`, or no longer leads it.
@@ -50,8 +56,10 @@ impl Leaders {
         term: Option<u64>,
         link: Option<&Arc<Link>>,
     ) {
-        let Some(entry) = self.partitions.get(partition.index()) else { return };
-        let has_changed = entry.send_if_modified(|known| {
+        if !partition.exists(PARTITIONS_MAX) {
+            return;
+        }
+        let has_changed = self.entry(partition).send_if_modified(|known| {
             *known = match (term, &*known) {
                 // A former leader may not know yet that it was replaced.
                 (Some(term), Ok(known)) if term < known.term => return false,
@@ -68,12 +76,11 @@ impl Leaders {
 
     /// Forgets the leaders behind a link that has ended.
     pub(super) fn withdraw(&self, link: &Arc<Link>) {
-        let all = PartitionId::all(u32::MAX).take(self.partitions.len());
-        all.for_each(|partition| self.announce(partition, None, Some(link)));
+        self.list().for_each(|partition| self.announce(partition, None, Some(link)));
     }
 
     pub(crate) fn get(&self, partition: PartitionId) -> Option<Target> {
-        self.partitions.get(partition.index())?.borrow().clone().ok()
+        self.entry(partition).borrow().clone().ok()
     }
 
     /// Notifies the receiver when the leader of any partition changes.
@@ -83,7 +90,7 @@ impl Leaders {
 
     /// Waits until a partition has a leader. Returns `None` if it has had none for `patience`, also before this call.
     pub(crate) async fn find(&self, partition: PartitionId, patience: Duration) -> Option<Target> {
-        let mut entry = self.partitions.get(partition.index())?.subscribe();
+        let mut entry = self.entry(partition).subscribe();
         loop {
             let since = match &*entry.borrow_and_update() {
                 Ok(target) => return Some(target.clone()),
@@ -99,7 +106,7 @@ impl Leaders {
         partition: PartitionId,
         condition: impl Fn(Option<&Target>) -> bool,
     ) {
-        let mut entry = self.partitions[partition.index()].subscribe();
+        let mut entry = self.entry(partition).subscribe();
         // Cannot fail, because this table has the sender.
         let _ = entry.wait_for(|entry| condition(entry.as_ref().ok())).await;
     }
@@ -122,7 +129,7 @@ mod tests {
 
     #[test]
     fn the_newest_term_wins_and_only_its_link_withdraws_it() {
-        let leaders = Leaders::new(0);
+        let leaders = Leaders::default();
         let [old, new] = [(); 2].map(|()| Arc::new(Link::default()));
         let expected = Some(Target { term: 5, link: Some(new.clone()) });
         leaders.announce(PartitionId::System, Some(4), Some(&old));

@@ -102,12 +102,10 @@ impl Links {
         [&[self.network.node()], &self.network.others()[..]].concat()
     }
 
-    /// `partitions` is the number of device partitions.
-    pub(crate) fn new(network: Arc<dyn Network>, partitions: u32) -> Arc<Self> {
-        let leaders = Leaders::new(partitions);
+    pub(crate) fn new(network: Arc<dyn Network>) -> Arc<Self> {
         Arc::new(Self {
             network,
-            leaders,
+            leaders: Leaders::default(),
             opened: Mutex::default(),
             served: Mutex::default(),
             is_closed: false.into(),

@@ -32,18 +32,35 @@ const MOVES: &str = "ironhub.cluster.moves";
 const NO_SPARE_ROOM: &str = "ironhub.cluster.spare.room.missing";
 /// The size of the replicas on this node.
 const BYTES: &str = "ironhub.partitions.bytes";
+/// Device partitions of the hub.
+const PARTITIONS: &str = "ironhub.cluster.partitions";
+/// 1 if the partitions should be doubled.
+const DOUBLING_DUE: &str = "ironhub.cluster.doubling.due";
+/// Splits that the running doubling has yet to complete.
+const SPLITS: &str = "ironhub.cluster.splits.remaining";
+/// 1 while a node has a newer program than the hub uses.
+const UPGRADE_OPEN: &str = "ironhub.cluster.upgrade.open";
 
 /// The figures that a node gets from the system leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct ClusterGauges {
     pub(crate) sharing_host: usize,
     /// In the order of [`MoveState::ALL`].
     pub(crate) moves: [usize; MoveState::ALL.len()],
     pub(crate) lacks_spare_room: bool,
     pub(crate) bytes: u64,
+    pub(crate) partitions: usize,
+    pub(crate) lacks_partitions: bool,
+    pub(crate) splits: u32,
+    pub(crate) is_upgrading: bool,
 }
 
 pub(super) fn describe() {
+    describe_gauge!(UPGRADE_OPEN, Unit::Count, "1 until an upgrade is finalized");
+    describe_gauge!(PARTITIONS, Unit::Count, "device partitions of the hub");
+    describe_gauge!(DOUBLING_DUE, Unit::Count, "1 if the partitions should be doubled");
+    describe_gauge!(SPLITS, Unit::Count, "splits that the running doubling has yet to complete");
     describe_gauge!(MOVES, Unit::Count, "replicas of the hub that have yet to move, by state");
     describe_gauge!(
         NO_SPARE_ROOM,
@@ -110,6 +127,10 @@ pub(crate) fn sample_cluster(
     gauge!(SHARING).set(gauges.sharing_host as f64);
     gauge!(NO_SPARE_ROOM).set(f64::from(gauges.lacks_spare_room));
     gauge!(BYTES).set(gauges.bytes as f64);
+    gauge!(PARTITIONS).set(gauges.partitions as f64);
+    gauge!(DOUBLING_DUE).set(f64::from(gauges.lacks_partitions));
+    gauge!(SPLITS).set(gauges.splits);
+    gauge!(UPGRADE_OPEN).set(f64::from(gauges.is_upgrading));
 }
 
 /// The largest number of replicas of a device partition on the same machine. Nodes without a common partition may share one.

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_api::replies::Json;
 use ironhub_api::replies::cluster::{ClusterStatus, Moves, NodeState};
 use ironhub_api::wire;
@@ -260,9 +259,10 @@ impl Cluster {
         }
         let (membership, _) = self.members.load().ok()??;
         let (table, _) = PlacementTable::load(&**self.replicas.store()).ok()?;
+        let layout = self.replicas.load_layout();
         let reports = self.reports(&membership).await;
         let survey = Survey::new(&membership, &reports, self.replicas.device_partitions());
-        Some(status::cluster(false, &survey, &table, Moves::default()))
+        Some(status::cluster(false, &survey, &table, Moves::default(), layout.as_ref()))
     }
 
     pub(super) fn node_states(&self) -> BTreeMap<NodeId, NodeState> {
@@ -311,7 +311,7 @@ impl Cluster {
             authority: self.keys.authority_id(),
             clock: clock.time.0,
             has_synchronized_clock: clock.is_synchronized,
-            commands_version: COMMANDS_VERSION.into(),
+
             file_room: self.files.room(),
             is_fetching_files: files.is_catching_up,
             missing_files: files.missing,
@@ -365,7 +365,7 @@ fn report_replica(
             .filter(|_| status.leadership.leading)
             .map(|learner| learner.0)
             .collect(),
-        lead: status::report_lead(status, || replicas.estimate_bytes(partition)),
+        lead: status::report_lead(status, || replicas.measure(partition)),
         fetched_bytes: replicas.moves().map_or(0, |moves| moves.fetched_bytes(partition.group())),
     })
 }

@@ -8,6 +8,8 @@ mod keys;
 mod members;
 mod peers;
 mod process;
+#[cfg(test)]
+mod released;
 mod replicas;
 mod rounds;
 mod runner;
@@ -145,6 +147,7 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         reason = node.wait_for_failure() => Some(reason.to_string()),
         reason = files.wait_for_failure() => Some(reason),
         reason = process::reclaim::run(&config) => Some(reason),
+        reason = members::upgrade::detect_old_program(&cluster) => Some(reason),
         ended = serving => return ended,
         error = outdated => Some(error.to_string()),
     };

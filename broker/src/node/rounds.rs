@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
 use ironhub_cluster::placement::{MoveCause, NodeRole};
-use ironhub_domain::HubError;
 use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
@@ -17,8 +16,10 @@ use super::admin::overview::Summary;
 use super::admin::{moves, status};
 use super::cluster::Cluster;
 use super::members::membership::Membership;
+use super::members::upgrade;
 use super::peers::calls::{GetStatus, Report};
 use super::replicas::balancer::{Balancer, update_bridge};
+use super::replicas::founder::Founder;
 use super::replicas::placement;
 use super::replicas::planner::Planner;
 use super::replicas::survey::Survey;
@@ -93,12 +94,14 @@ fn adopt(cluster: &Cluster, summary: Summary) {
 struct Coordinator {
     balancer: Balancer,
     planner: Planner,
+    founder: Founder,
 }
 
 impl Coordinator {
     /// Forgets all that will be outdated when this node leads again.
     fn follow(&mut self, summary: &Summary) {
         self.balancer = Balancer::default();
+        self.founder = Founder::default();
         self.planner.follow(summary, Instant::now());
     }
 
@@ -108,6 +111,7 @@ impl Coordinator {
         let is_ready = cluster.hub().figures.ready.load(Ordering::Relaxed);
         let (membership, _) = cluster.members().load().ok()??;
         let mut stored = PlacementTable::load(&**cluster.replicas().store()).ok()?;
+        let layout = cluster.replicas().load_layout()?;
         let reports = cluster.reports(&membership).await;
         let survey = Survey::new(&membership, &reports, cluster.replicas().device_partitions());
         cluster
@@ -117,52 +121,39 @@ impl Coordinator {
         cluster.hub().tickets.renew(Instant::now());
         cluster.keep_files_for_backup(cluster.backups().newest());
         follow_clocks(&membership, &reports);
-        follow_versions(cluster, &membership, &reports).await;
-        let moves = match self.planner.step(cluster, &survey, &mut stored).await {
-            Ok(planned) => moves::describe(
-                &survey,
-                &planned,
-                cluster.overview().settings().move_bytes_per_second,
-            ),
-            Err(error) => {
-                tracing::info!(error = format!("{error:#}"), "the plan is not stored yet");
-                cluster.overview().latest().moves.clone()
-            }
-        };
+        if is_ready {
+            upgrade::finalize_if_alone(cluster, &membership).await;
+        }
+        let moves =
+            match self.planner.step(cluster, &survey, &mut stored, layout.visible() as usize).await
+            {
+                Ok(planned) => moves::describe(
+                    &survey,
+                    &planned,
+                    cluster.overview().settings().move_bytes_per_second,
+                ),
+                Err(error) => {
+                    tracing::info!(error = format!("{error:#}"), "the plan is not stored yet");
+                    cluster.overview().latest().moves.clone()
+                }
+            };
         let (table, _) = stored;
         let active = membership.nodes.iter().filter(|(_, entry)| entry.role() == NodeRole::Active);
         let rooms = active.map(|(node, _)| {
             (reports.get(node).map_or(i64::MAX, |report| report.file_room), *node)
         });
-        cluster
-            .overview()
-            .publish(status::cluster(is_ready, &survey, &table, moves), rooms.collect());
+        cluster.overview().publish(
+            status::cluster(is_ready, &survey, &table, moves, Some(&layout)),
+            rooms.collect(),
+        );
         if let Err(error) = placement::reconcile(cluster, &survey, &table).await {
             tracing::warn!(%error, "the replicas cannot be changed, will try again");
         }
+        if let Err(error) = self.founder.step(cluster, &survey, &table, &layout).await {
+            tracing::info!(error = format!("{error:#}"), "the new partitions are not created yet");
+        }
         self.balancer.step(cluster, &survey, &table).await;
         cluster.overview().summarize_for(cluster.node())
-    }
-}
-
-/// Stores the lowest version of all members if it has changed.
-async fn follow_versions(
-    cluster: &Cluster,
-    membership: &Membership,
-    reports: &BTreeMap<NodeId, Report>,
-) {
-    let lowest = membership.find_lowest_version(|node| Some(reports.get(&node)?.commands_version));
-    if lowest == membership.lowest_version {
-        return;
-    }
-    let change = cluster.members().change(|membership| {
-        membership.lowest_version = lowest;
-        Ok::<_, HubError>(true)
-    });
-    match change.await {
-        Ok(_) => tracing::info!(lowest, "the lowest version of the nodes has changed"),
-        // The next round tries again.
-        Err(error) => tracing::debug!(%error, "failed to store the lowest version of the nodes"),
     }
 }
 
@@ -181,6 +172,7 @@ fn follow_clocks(membership: &Membership, reports: &BTreeMap<NodeId, Report>) {
 /// Whether all partitions have their wanted replicas, and these work.
 fn is_settled(status: &ClusterStatus) -> bool {
     status.moves.replicas.is_empty()
+        && status.doubling.is_none()
         && status.partitions.iter().all(|partition| {
             partition.replicas == partition.wanted
                 && partition.behind.is_empty()

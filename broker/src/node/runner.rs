@@ -38,7 +38,7 @@ impl Runner {
     /// Runs the hub whenever it can run. Returns the error of a hub that cannot.
     pub(super) async fn follow(&mut self) -> anyhow::Result<()> {
         let cluster = self.cluster.clone();
-        let system = self.environment.partitions[0].clone();
+        let system = self.environment.partitions.system().clone();
         loop {
             let can_start = async {
                 while system.led_term().is_none() && !self.can_follow() {
@@ -72,7 +72,7 @@ impl Runner {
 
     /// Whether the hub can start although another node leads the system partition. It needs the clock of that node.
     fn can_follow(&self) -> bool {
-        let system = self.environment.partitions[0].status();
+        let system = self.environment.partitions.system().status();
         system.leadership.is_complete
             && status::has_caught_up(&system)
             && clock::history().is_some()
@@ -114,9 +114,9 @@ impl Runner {
             || cluster.replicas().leader().is_some_and(|leader| leader != cluster.node());
         let handed_over = async {
             while !another_leads()
-                || self
-                    .environment
-                    .partitions
+                || cluster
+                    .replicas()
+                    .partitions()
                     .iter()
                     .any(|partition| partition.led_term().is_some())
             {
@@ -132,7 +132,7 @@ impl Runner {
 
 /// Returns when this node has had no contact with the majority for too long.
 async fn wait_for_isolation(cluster: &Cluster, environment: &Environment) {
-    let mut leadership = environment.partitions[0].leadership();
+    let mut leadership = environment.partitions.system().leadership();
     let isolation = environment.config.cluster.isolation;
     loop {
         let leads = leadership.borrow_and_update().leading;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::FLUSH_BYTES;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
-use ironhub_domain::ids::PartitionId;
 use ironhub_peer::{ClusterPort, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
@@ -32,7 +31,7 @@ use crate::frontends::Listeners;
 use crate::hub::{Environment, guard};
 use crate::metrics;
 use crate::net::accept;
-use crate::partition::{GuardedStore, Partition, PartitionMachine};
+use crate::partition::{GuardedStore, PartitionMachine, Partitions};
 
 /// A node after its start.
 pub(super) struct Started {
@@ -104,7 +103,7 @@ pub(super) async fn start(
     actix_rt::spawn(super::members::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
     actix_rt::spawn(cluster.files().clone().run(clock::sleep_aligned));
-    actix_rt::spawn(leader_log::run(cluster.replicas().partitions()));
+    actix_rt::spawn(leader_log::run(cluster.clone()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
     Ok(Started { node, cluster, port, members: members_sender, runner })
@@ -139,6 +138,7 @@ fn start_replicas(
     let mut node_config = NodeConfig::new(cluster.node(), founders);
     node_config.sync_interval = config.sync_interval;
     node_config.engine.hub = cluster.members().hub();
+    node_config.engine.commands_version.raise(node_file.version.0);
     node_config.engine.incarnation = node_file.incarnation.into();
     let log_bytes = storage::log_bytes(config)?;
     node_config.engine.log_bytes_kept = log_bytes;
@@ -161,6 +161,7 @@ fn report_lost_data(cluster: &Cluster, (address, zone): &(String, String)) {
             &survey,
             &Default::default(),
             Default::default(),
+            None,
         ));
     }
 }
@@ -198,14 +199,14 @@ fn create_runner(
     cluster: &Arc<Cluster>,
     place: (String, String),
 ) -> anyhow::Result<Runner> {
-    let partitions = cluster.replicas().partitions();
-    let is_complete = move |partition: PartitionId| {
-        partitions.get(partition.index()).is_some_and(Partition::is_complete)
-    };
+    let partitions = Partitions::new(cluster.replicas().system()?);
+    let replicas = partitions.clone();
+    let is_complete = move |partition| replicas.get(partition).is_complete();
     let environment = Environment {
         addresses: listeners.addresses()?,
         config,
-        partitions: cluster.replicas().partitions(),
+        partitions,
+        first_partitions: cluster.replicas().device_partitions(),
         store: GuardedStore::new(cluster.replicas().store().clone(), is_complete),
         watermarks: cluster.replicas().watermarks().clone(),
         condition: cluster.hub().condition.clone(),

@@ -5,20 +5,20 @@ use std::ops::ControlFlow;
 
 use ironhub_api::records::Record;
 use ironhub_api::wire;
-use ironhub_cluster::storage::{Area, Change, StateView, StorageError};
+use ironhub_cluster::storage::{Area, Change, StateStore, StateView, StorageError};
 use ironhub_domain::blob::{Blob, FileId, FileRecord};
 use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::notice::NoticeKind;
-use ironhub_domain::partition::{EventLog, RestoreTime, Stream, TrimMark};
+use ironhub_domain::partition::{DoublingPhase, EventLog, RestoreTime, Stream, TrimMark};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
 
 use super::keys::{self, Key};
 use super::record_source::{RecordSource, damage_error, decode};
-use super::records::SYSTEM;
+use super::records::{self, LAYOUT_ID, SYSTEM};
 
 /// The size of a hub.
 #[derive(Default)]
@@ -92,6 +92,23 @@ pub(crate) fn is_key_of_hub(key: &[u8], partitions: u32) -> bool {
 
 pub(crate) fn document_key(kind: DocumentKind, id: &str) -> Vec<u8> {
     keys::document(SYSTEM, kind, id).bytes
+}
+
+/// The change of the layout for a restored hub, whose Raft terms begin again. A backup has no partitions without devices, so a
+/// doubling that was waiting creates them again.
+pub(crate) fn reset_layout(store: &dyn StateStore) -> Result<Vec<Change>, StorageError> {
+    let Some((mut layout, Some(etag))) = records::layout(store)? else { return Ok(Vec::new()) };
+    layout.first_terms.fill(0);
+    if let Some(doubling) = &mut layout.doubling {
+        doubling.phase = DoublingPhase::Creating;
+    }
+    let document = Document {
+        id: LAYOUT_ID.into(),
+        etag,
+        body: wire::encode(&layout).into(),
+        label: String::new(),
+    };
+    Ok(vec![put(keys::document(SYSTEM, DocumentKind::Layout, LAYOUT_ID), &document)])
 }
 
 /// The changes after which all event logs look as if the retention had deleted their events.

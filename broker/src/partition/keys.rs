@@ -1,25 +1,25 @@
 //! Keys of all records. A key consists of the Raft group id (4 bytes, big-endian), the kind (1 byte) and a part that depends
-//! on the kind.
-//!
-//! Kind 0x00 belongs to the replication engine. 0x20 and up are twins, 0x30 and up C2D queues and notices ([`c2d`]),
-//! 0x40 and up modules, 0x50 and up results of jobs ([`jobs`]), 0x60 the secondary indexes ([`index`]), and 0x70 and up
-//! containers, blobs and files ([`blobs`]).
+//! on the [kind].
 
 pub(super) mod blobs;
 pub(super) mod c2d;
 pub(super) mod index;
 pub(super) mod jobs;
+pub(super) mod kind;
 
 use std::marker::PhantomData;
 
-use ironhub_api::records::DeliveryCursor;
+use ironhub_api::records::{DeliveryCursor, SplitState};
 use ironhub_api::views::RegistryCounts;
+use ironhub_cluster::storage::prefix_end;
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{DeviceId, GroupId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Stream};
 use ironhub_domain::twin::Twin;
+
+use self::kind::*;
 
 /// The key of a record of the type `R`. Entries of indexes have no value, and plain keys.
 pub(super) struct Key<R> {
@@ -42,31 +42,10 @@ impl<R> Key<R> {
 /// The first key, and the key after the last one.
 pub(super) type KeyRange = (Vec<u8>, Vec<u8>);
 
-const EVENT_LOG: u8 = 0x01;
-const HUB: u8 = 0x02;
-const POLICIES: u8 = 0x03;
-const CONSUMER_GROUPS: u8 = 0x04;
-const AUTHORITIES: u8 = 0x05;
-const COUNTS: u8 = 0x06;
-const INDEXED_TAGS: u8 = 0x07;
-const DOCUMENT: u8 = 0x08;
-const DEVICE: u8 = 0x10;
-const PRESENCE: u8 = 0x11;
-const TWIN: u8 = 0x20;
-const MODULE: u8 = 0x40;
-
-const CURSOR: u8 = 0x09;
-const DOCUMENT_COUNT: u8 = 0x1e;
-
-/// In the event area: rows of the built-in endpoint.
-const EVENT_ROW: u8 = 0x01;
-/// In the event area: rows of all other event logs.
-const STREAM_ROW: u8 = 0x02;
-
-fn key(partition: PartitionId, kind: u8, rest: &[u8]) -> Vec<u8> {
+fn key(partition: PartitionId, kind: Kind, rest: &[u8]) -> Vec<u8> {
     let mut key = Vec::with_capacity(5 + rest.len());
     key.extend_from_slice(&partition.group().0.to_be_bytes());
-    key.push(kind);
+    key.push(kind.byte());
     key.extend_from_slice(rest);
     key
 }
@@ -75,13 +54,20 @@ pub(super) fn partition_of(key: &[u8]) -> Option<PartitionId> {
     Some(GroupId(u32::from_be_bytes(*key.first_chunk()?)).partition())
 }
 
-fn all_of(partition: PartitionId, kind: u8) -> KeyRange {
-    (key(partition, kind, &[]), key(partition, kind + 1, &[]))
+/// The same key in another partition.
+pub(super) fn move_to(partition: PartitionId, key: &[u8]) -> Vec<u8> {
+    [&partition.group().0.to_be_bytes(), key.get(4..).unwrap_or_default()].concat()
+}
+
+pub(super) fn all_of(partition: PartitionId, kind: Kind) -> KeyRange {
+    let first = key(partition, kind, &[]);
+    let end = prefix_end(&first);
+    (first, end)
 }
 
 /// The key range of all kinds except that of the replication engine.
 pub(super) fn all(partition: PartitionId) -> KeyRange {
-    (key(partition, 0x01, &[]), partition.next().group().0.to_be_bytes().to_vec())
+    (key(partition, EVENT_LOG, &[]), partition.next().group().0.to_be_bytes().to_vec())
 }
 
 /// The counters of an event log. The key of the built-in log has no number.
@@ -107,6 +93,10 @@ pub(super) fn event_log_stream(key: &[u8]) -> Option<Stream> {
 
 pub(super) fn cursor(partition: PartitionId, stream: Stream) -> Key<DeliveryCursor> {
     Key::new(key(partition, CURSOR, &stream.0.to_be_bytes()))
+}
+
+pub(super) fn split_state(partition: PartitionId) -> Key<SplitState> {
+    Key::new(key(partition, SPLIT_STATE, &[]))
 }
 
 pub(super) fn hub(partition: PartitionId) -> Key<HubInfo> {
@@ -137,6 +127,11 @@ pub(super) fn document(partition: PartitionId, kind: DocumentKind, id: &str) -> 
     Key::new(key(partition, DOCUMENT, &[&[kind.number()], id.as_bytes()].concat()))
 }
 
+/// Returns the kind from the key of a document.
+pub(super) fn document_kind(key: &[u8]) -> Option<DocumentKind> {
+    DocumentKind::from_number(*key.get(5)?)
+}
+
 /// The key range of all documents of a kind.
 pub(super) fn documents(partition: PartitionId, kind: DocumentKind) -> KeyRange {
     (document(partition, kind, "").bytes, key(partition, DOCUMENT, &[kind.number() + 1]))
@@ -165,7 +160,7 @@ pub(super) fn presence(partition: PartitionId, identity: &IdentityId) -> Key<Pre
 /// are adjacent.
 fn of_identity(
     partition: PartitionId,
-    kind: u8,
+    kind: Kind,
     device: &DeviceId,
     module: Option<&ModuleId>,
 ) -> Vec<u8> {
@@ -174,7 +169,7 @@ fn of_identity(
     // Each message needs several such keys, so they are allocated once, with room for the number that some of them get.
     let mut key = Vec::with_capacity(5 + device.len() + 1 + module.len() + size_of::<u64>());
     key.extend_from_slice(&partition.group().0.to_be_bytes());
-    key.push(kind);
+    key.push(kind.byte());
     key.extend_from_slice(device);
     key.push(0);
     key.extend_from_slice(module);
@@ -227,7 +222,7 @@ pub(super) fn modules_after(partition: PartitionId, after: Option<&IdentityId>) 
         }
         None => key(partition, MODULE, &[]),
     };
-    (from, key(partition, MODULE + 1, &[]))
+    (from, all_of(partition, MODULE).1)
 }
 
 pub(super) fn device(partition: PartitionId, id: &DeviceId) -> Key<DeviceIdentity> {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ironhub_api::commands::{COMMANDS_VERSION, decode_within, frees_space};
+use ironhub_api::commands::{SPLIT_STEPS, SplitStep, decode_within, frees_space};
 use ironhub_api::records::Record;
 use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
 use ironhub_cluster::{ApplyContext, ApplyError, StateMachine};
@@ -14,13 +14,14 @@ use ironhub_domain::HubError;
 use ironhub_domain::blob::FileChange;
 use ironhub_domain::ids::{GroupId, PartitionId};
 use ironhub_domain::partition::{BatchPosition, EventLog, Outcome, Stream, apply};
+use ironhub_domain::version::ClusterVersion;
 
 use super::record_source::{RecordSource, damage_error, decode};
 use super::records::SYSTEM;
 use super::row::RowBuilder;
 use super::transaction::Transaction;
 use super::watermark::{SystemChanges, Watermarks};
-use super::{commands, keys};
+use super::{commands, keys, split};
 
 /// The counters of a partition's event logs after the latest applied entry. Most hubs have only the built-in event log.
 #[derive(Clone, Default, PartialEq)]
@@ -183,7 +184,7 @@ impl PartitionMachine {
 impl StateMachine for PartitionMachine {
     type Outcome = Outcome;
 
-    const COMMANDS_VERSION: u16 = COMMANDS_VERSION;
+    const COMMANDS_VERSION: u16 = ClusterVersion::OWN.0;
 
     fn apply(
         &mut self,
@@ -201,6 +202,10 @@ impl StateMachine for PartitionMachine {
                 self.append(Stream::BUILT_IN, command, &mut rows, expected)?
             } else if commands::is_bundle(command) {
                 self.bundle(command, &mut rows, tx)?
+            } else if command.first().is_some_and(|kind| SPLIT_STEPS.contains(kind)) {
+                let step = SplitStep::decode(command)
+                    .ok_or_else(|| ApplyError::UnknownCommand("invalid step of a split".into()))?;
+                split::apply(step, self.partition, tx)?
             } else {
                 self.change(command, command, tx)?
             });

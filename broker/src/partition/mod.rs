@@ -18,6 +18,8 @@ mod record_source;
 pub mod records;
 pub mod retention;
 mod row;
+pub(crate) mod split;
+mod table;
 #[cfg(test)]
 mod tests;
 mod transaction;
@@ -27,4 +29,5 @@ pub(crate) use guarded_store::GuardedStore;
 pub use machine::PartitionMachine;
 pub use propose::Partition;
 pub use reader::EventReader;
+pub(crate) use table::Partitions;
 pub use watermark::{SystemChanges, Watermarks};

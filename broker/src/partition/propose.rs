@@ -8,6 +8,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome, Retention};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use tokio::sync::{oneshot, watch};
 
 use super::machine::PartitionMachine;
@@ -34,6 +35,10 @@ impl Partition {
         Self { handle: self.handle.clone(), term: Some(term.unwrap_or(0)) }
     }
 
+    pub(super) fn sibling(&self, id: PartitionId) -> Self {
+        Self::new(self.handle.sibling(id.group()))
+    }
+
     /// Changes the replicas of the partition, and waits until the change is applied.
     pub async fn change_membership(&self, changes: Vec<MemberChange>) -> Result<(), HubError> {
         let answer =
@@ -47,6 +52,23 @@ impl Partition {
     /// Asks another node to lead.
     pub fn transfer_leader(&self, to: NodeId) -> Result<(), HubError> {
         self.handle.transfer_leader(to).map_err(|error| hub_error(self.id(), error))
+    }
+
+    /// Ends the term of this handle and returns it. This node usually leads in the next one, too.
+    pub fn end_term(&self) -> Result<u64, HubError> {
+        let term = self.term.filter(|_| self.has_lead()).ok_or_else(|| self.no_leader())?;
+        self.handle.end_term(term).map_err(|error| hub_error(self.id(), error))?;
+        Ok(term)
+    }
+
+    /// The version that the hub works with, as far as this node knows. Check it before you propose a newer command or field.
+    pub fn cluster_version(&self) -> ClusterVersion {
+        ClusterVersion(self.handle.commands_version().get())
+    }
+
+    /// Takes over the version of the list of members, for all partitions.
+    pub(crate) fn adopt_version(&self, version: ClusterVersion) {
+        self.handle.commands_version().raise(version.0);
     }
 
     /// The id of the partition.

@@ -9,15 +9,17 @@ mod jobs;
 mod merge_join;
 mod registry;
 
+use ironhub_api::wire;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::auth::{Authority, PolicySet};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
+use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
-use ironhub_domain::partition::{ConsumerGroup, HubInfo};
+use ironhub_domain::partition::{ConsumerGroup, HubInfo, PartitionLayout};
 use ironhub_domain::twin::Twin;
 
 use super::keys;
-use super::record_source::{RecordSource, decode};
+use super::record_source::{RecordSource, damage_error, decode};
 
 pub use blobs::{
     blob, blob_container, blob_containers, blob_with_content, deleted_blob_containers, file,
@@ -100,6 +102,20 @@ pub fn list_devices(
 /// Returns the properties of the hub, or `None` before the first start is complete.
 pub fn hub(store: &dyn StateStore) -> Result<Option<HubInfo>, StorageError> {
     store.read(&keys::hub(SYSTEM))
+}
+
+/// The id of the only document of the kind [`DocumentKind::Layout`].
+pub const LAYOUT_ID: &str = "layout";
+
+/// Returns the layout of the partitions, with its ETag if they were ever doubled. `None` before the first start is complete.
+pub fn layout(
+    store: &dyn StateStore,
+) -> Result<Option<(PartitionLayout, Option<String>)>, StorageError> {
+    let Some(stored) = document(store, DocumentKind::Layout, LAYOUT_ID)? else {
+        return Ok(hub(store)?.map(|hub| (PartitionLayout::new(hub.partitions), None)));
+    };
+    let layout = wire::decode(stored.body).map_err(|error| damage_error("layout", error))?;
+    Ok(Some((layout, Some(stored.etag))))
 }
 
 /// Returns the shared access policies, or `None` before the first start is complete.

@@ -7,7 +7,7 @@ use ironhub_cluster::partition::publish_if_changed;
 use ironhub_domain::blob::FileChange;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::PartitionId;
-use ironhub_domain::partition::{Command, EventLog, Stream};
+use ironhub_domain::partition::{Command, EventLog, PerPartition, Stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -15,9 +15,9 @@ use tokio::sync::watch;
 const FILE_CHANGES_MAX: usize = 200_000;
 
 /// The counters of all event logs, as this node has applied them. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Watermarks {
-    partitions: Arc<[PartitionWatermarks]>,
+    partitions: Arc<PerPartition<PartitionWatermarks>>,
     system: watch::Sender<SystemChanges>,
     /// See [`Watermarks::take_files`].
     files: Arc<Mutex<Option<Vec<FileChange>>>>,
@@ -64,13 +64,6 @@ struct PartitionWatermarks {
 }
 
 impl Watermarks {
-    /// Creates the watermarks for the system partition and `partitions` device partitions.
-    pub fn new(partitions: u32) -> Self {
-        let partitions =
-            PartitionId::all(partitions).map(|_| PartitionWatermarks::default()).collect();
-        Self { partitions, system: watch::Sender::default(), files: Arc::default() }
-    }
-
     /// The changes of files that this node has applied since the last call. `None` if they are not all known.
     pub(crate) fn take_files(&self) -> Option<Vec<FileChange>> {
         self.files.lock().replace(Vec::new())
@@ -100,22 +93,18 @@ impl Watermarks {
         self.system.send_replace(changes);
     }
 
-    /// Watches one event log of a partition, which may still be empty. Returns `None` if there is no such partition.
-    pub fn subscribe(
-        &self,
-        partition: PartitionId,
-        stream: Stream,
-    ) -> Option<watch::Receiver<EventLog>> {
-        let watermarks = self.partitions.get(partition.index())?;
-        Some(match stream {
+    /// Watches one event log of a partition, which may still be empty.
+    pub fn subscribe(&self, partition: PartitionId, stream: Stream) -> watch::Receiver<EventLog> {
+        let watermarks = self.partitions.get(partition);
+        match stream {
             Stream::BUILT_IN => watermarks.built_in.subscribe(),
             other => watermarks.others.lock().entry(other).or_default().subscribe(),
-        })
+        }
     }
 
     /// The size of the events in all logs of a partition.
     pub(crate) fn sum_bytes(&self, partition: PartitionId) -> u64 {
-        let Some(watermarks) = self.partitions.get(partition.index()) else { return 0 };
+        let watermarks = self.partitions.get(partition);
         watermarks
             .others
             .lock()
@@ -127,7 +116,7 @@ impl Watermarks {
 
     /// Called by a state machine whose records were replaced. An endpoint may have been deleted while this node had no replica.
     pub(super) fn clear_deleted(&self, partition: PartitionId, exists: impl Fn(Stream) -> bool) {
-        let Some(watermarks) = self.partitions.get(partition.index()) else { return };
+        let watermarks = self.partitions.get(partition);
         for (_, log) in watermarks.others.lock().iter().filter(|(stream, _)| !exists(**stream)) {
             publish_if_changed(log, EventLog::default());
         }
@@ -135,7 +124,7 @@ impl Watermarks {
 
     /// Called by the state machine when the state with these counters can be read.
     pub(super) fn publish(&self, partition: PartitionId, stream: Stream, log: EventLog) {
-        let Some(watermarks) = self.partitions.get(partition.index()) else { return };
+        let watermarks = self.partitions.get(partition);
         match stream {
             Stream::BUILT_IN => publish_if_changed(&watermarks.built_in, log),
             other => publish_if_changed(watermarks.others.lock().entry(other).or_default(), log),

@@ -3,6 +3,7 @@
 //! While it has no leader, its requests and controls wait here. The frontend notices nothing but a pause.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use ironhub_api::session::{
@@ -10,7 +11,9 @@ use ironhub_api::session::{
 };
 use ironhub_api::views::Connected;
 use ironhub_domain::HubError;
+use ironhub_domain::ids::{GroupId, PartitionId};
 use ironhub_domain::method::MethodAnswer;
+use ironhub_domain::partition::KeyHash;
 use parking_lot::Mutex;
 
 use super::attachment::Attachment;
@@ -18,7 +21,7 @@ use super::method_calls::MethodCalls;
 use super::port::Port;
 use super::request::SessionSink;
 use super::requests::{Recipient, Requests};
-use super::route::PartitionSessions;
+use super::route::{PartitionSessions, SessionTable};
 use super::state::SessionState;
 use crate::leader::context::{Admission, counted_bytes};
 use crate::links::{Attach, Target};
@@ -27,7 +30,10 @@ use crate::links::{Attach, Target};
 const FREE_BATCH_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct LiveSession {
-    pub(super) route: Arc<PartitionSessions>,
+    pub(super) table: Arc<SessionTable>,
+    pub(super) device: KeyHash,
+    /// The group of the partition whose route has the session. Changed only while that route is locked.
+    group: AtomicU32,
     /// Never called while `inner` is locked.
     pub(super) sink: Arc<dyn SessionSink>,
     /// At a shutdown, AMQP ends its sessions itself, together with their connection.
@@ -78,7 +84,8 @@ impl Inner {
 
 impl LiveSession {
     pub(super) fn new(
-        route: Arc<PartitionSessions>,
+        table: Arc<SessionTable>,
+        device: KeyHash,
         sink: Arc<dyn SessionSink>,
         protocol: &str,
     ) -> Arc<Self> {
@@ -94,7 +101,9 @@ impl LiveSession {
             is_released: false,
         };
         Arc::new(Self {
-            route,
+            table,
+            device,
+            group: AtomicU32::default(),
             sink,
             is_amqp: protocol == "amqp",
             is_adapter: protocol == "gateway",
@@ -102,21 +111,28 @@ impl LiveSession {
         })
     }
 
+    pub(super) fn route(&self) -> &PartitionSessions {
+        self.table.route(GroupId(self.group.load(Ordering::Acquire)).partition())
+    }
+
+    /// Notes that the session is in the route of this partition now. Without a `target`, its requests wait.
+    pub(super) fn assign(&self, partition: PartitionId, target: Option<Target>) {
+        self.group.store(partition.group().0, Ordering::Release);
+        self.inner.lock().target = target;
+    }
+
     /// One attempt to log in at a leader.
     pub(super) async fn open(
         self: &Arc<Self>,
+        partition: PartitionId,
         target: &Target,
         request: &OpenSession,
     ) -> Result<Connected, HubError> {
-        let port = {
-            let mut inner = self.inner.lock();
-            inner.target = Some(target.clone());
-            Port::start_attempt(self, &mut inner, target)
-        };
+        let port = Port::start_attempt(self, &mut self.inner.lock(), target);
         let attach = Attach::Open(Box::new(request.clone()));
-        let PartitionSessions { leader, partition, .. } = &*self.route;
+
         let (attachment, reply) =
-            Attachment::create(leader, *partition, target, attach, port).await?;
+            Attachment::create(&self.table.leader, partition, target, attach, port).await?;
         let SessionReply::Opened { connected, epoch, absence } = reply else {
             return Err(HubError::Internal(format!("unexpected reply to a login: {reply:?}")));
         };
@@ -148,6 +164,12 @@ impl LiveSession {
         !is_there
     }
 
+    /// Whether it has something for its next leader.
+    pub(super) fn has_work(&self) -> bool {
+        let inner = self.inner.lock();
+        !inner.requests.is_empty() || inner.missed.is_some()
+    }
+
     /// Whether the former leader may still reply.
     pub(super) fn awaits_replies(&self) -> bool {
         let inner = self.inner.lock();
@@ -166,8 +188,10 @@ impl LiveSession {
             let request = Attach::Resume(Box::new(state.resume.clone()));
             (request, Port::start_attempt(self, &mut inner, target))
         };
-        let PartitionSessions { leader, partition, .. } = &*self.route;
-        match Attachment::create(leader, *partition, target, request, port).await {
+
+        match Attachment::create(&self.table.leader, self.route().partition, target, request, port)
+            .await
+        {
             Ok((Some(attachment), _)) => self.continue_with(attachment, target),
             Ok((None, SessionReply::Closed(reason))) => self.close(reason),
             Ok((None, _)) | Err(_) => Resumed::Later,
@@ -209,7 +233,7 @@ impl LiveSession {
         inner.is_released = true;
         inner.target = None;
         drop(inner);
-        self.route.remove(self);
+        self.table.remove(self);
     }
 
     /// Sends a request, or lets it wait for a leader. Returns `Busy` or `StorageFull` if there is no room.
@@ -220,10 +244,13 @@ impl LiveSession {
     ) -> Result<(), HubError> {
         let mut inner = self.inner.lock();
         let (is_sent, admission) = self.send(&mut inner, &mut request)?;
+        if !is_sent {
+            self.route().prioritize(self.device);
+        }
         // A single node never sends a batch again. To keep it would keep the read buffer of the frontend in use during the
         // write, and the engine's thread would have to free the messages.
         let is_final =
-            is_sent && matches!(request, SessionRequest::SendD2c(_)) && !self.route.may_move();
+            is_sent && matches!(request, SessionRequest::SendD2c(_)) && !self.table.may_move();
         inner.requests.add((!is_final).then_some(request), recipient, is_sent, admission);
         Ok(())
     }
@@ -238,13 +265,13 @@ impl LiveSession {
             return Err(to_error(reason));
         }
         let is_patch = matches!(request, SessionRequest::PatchReported { .. });
-        let state = inner.state.as_ref().filter(|_| is_patch && self.route.may_move());
+        let state = inner.state.as_ref().filter(|_| is_patch && self.table.may_move());
         let epoch = state.map(|state| state.resume.epoch);
         let number = inner.requests.assign_number(request, epoch)?;
         let is_idle = inner.requests.is_empty();
         let sender = inner.sender();
         if let Some(Attachment::Local(session)) = &sender
-            && self.route.leader.has_facts()
+            && self.table.leader.has_facts()
             // Nobody would send a refused will again.
             && !matches!(request, SessionRequest::PublishWill { .. })
         {
@@ -261,7 +288,7 @@ impl LiveSession {
     /// Throttled devices can use up the budget of the route, so each idle session may send one small batch without it.
     fn admit(&self, batch: &Batch, is_idle: bool) -> Result<Option<Admission>, HubError> {
         let bytes = counted_bytes(&batch.messages);
-        match self.route.budget.admit(bytes) {
+        match self.route().budget.admit(bytes) {
             None if !is_idle || bytes > FREE_BATCH_BYTES_MAX => Err(HubError::Busy),
             admission => Ok(admission),
         }
@@ -269,7 +296,7 @@ impl LiveSession {
 
     /// Sends a control, or lets it wait for a leader.
     pub(super) fn control(self: &Arc<Self>, mut control: Control) {
-        if (control.release || control.end) && self.route.may_move() {
+        if (control.release || control.end) && self.table.may_move() {
             control.unsent = self.sink.unsent_c2d();
         }
         let mut inner = self.inner.lock();
@@ -280,10 +307,15 @@ impl LiveSession {
         }
         // If the leader has just failed, the next one must get the settlements. Otherwise it would deliver the messages again.
         let must_wait =
-            has_ended && is_resumable && inner.requests.are_settlements() && self.route.may_move();
+            has_ended && is_resumable && inner.requests.are_settlements() && self.table.may_move();
         match inner.sender().filter(|_| !must_wait) {
             Some(sender) => sender.control(control),
-            None if is_resumable => return inner.missed.get_or_insert_default().merge(control),
+            None if is_resumable => {
+                if !must_wait {
+                    self.route().prioritize(self.device);
+                }
+                return inner.missed.get_or_insert_default().merge(control);
+            }
             None => {}
         }
         drop(inner);

@@ -4,7 +4,7 @@
 //! | module | purpose |
 //! | --- | --- |
 //! | `session` | [`DeviceSession`], the functions for frontends |
-//! | `route` | the sessions of one partition, and the task that moves them to each new leader |
+//! | `route` | the sessions of each partition, and the task that moves them to each new leader |
 //! | `live_session`, `port` | sends the requests of a session to its leader; receives replies and events |
 //! | `attachment` | the connection to one leader |
 //! | `state`, `requests`, `method_calls` | what a session remembers for the next leader |
@@ -37,7 +37,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
-use ironhub_domain::partition::Stream;
+use ironhub_domain::partition::KeyHash;
+use ironhub_domain::partition::{PartitionLayout, Stream};
 use ironhub_domain::provisioning::{Hubs, LinkedHub};
 use ironhub_domain::routing::EndpointKind;
 use parking_lot::Mutex;
@@ -46,7 +47,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 use self::request::{ConnectRequest, EdgeDeviceLogin};
-use self::route::PartitionSessions;
+use self::route::SessionTable;
 use self::waiting_room::WaitingRoom;
 use crate::config::LiveSettings;
 use crate::device_log::{self, Report, Standing};
@@ -63,8 +64,7 @@ pub use session::DeviceSession;
 #[derive(Clone)]
 pub struct Router {
     leader: Leader,
-    /// One for each device partition.
-    routes: Arc<Vec<Arc<PartitionSessions>>>,
+    table: Arc<SessionTable>,
     waiting_room: Arc<WaitingRoom>,
     /// The task of [`Router::shed_connections`].
     shedding: Arc<Mutex<Option<AbortHandle>>>,
@@ -76,14 +76,9 @@ impl Router {
     /// Starts the router of a node on its worker threads. Sessions are closed when they have had no leader for `patience`.
     pub fn start(state: Arc<HubState>, patience: Duration) -> Self {
         let leader = Leader::new(state);
-        let routes = leader.device_partitions().map(|partition| {
-            let route = PartitionSessions::new(leader.clone(), partition, patience);
-            leader.state().worker(partition).spawn(route.clone().run());
-            route
-        });
         Self {
-            routes: Arc::new(routes.collect()),
-            waiting_room: Arc::new(WaitingRoom::new(leader.partition_count())),
+            table: SessionTable::start(leader.clone(), patience),
+            waiting_room: Arc::default(),
             shedding: Arc::default(),
             leader,
             #[cfg(test)]
@@ -132,12 +127,11 @@ impl Router {
     /// Errors: `Unauthorized`, also if the identity does not exist; `DeviceDisabled`; `Busy` if memory usage is above
     /// the limit; `NoLeader`; `ShuttingDown`.
     pub async fn connect(&self, request: ConnectRequest) -> Result<DeviceSession, HubError> {
-        let route = self.route(&request.identity);
         #[cfg(test)]
         if let Some(probe) = &self.probe {
-            return Box::pin(probe.connect(route, request)).await;
+            return Box::pin(probe.connect(&self.table, request)).await;
         }
-        Box::pin(DeviceSession::open(route, request, None)).await
+        Box::pin(DeviceSession::open(&self.table, request, None)).await
     }
 
     /// Like [`Router::connect`], but with the login of an adapter instead of the credentials of the identity, which must
@@ -147,22 +141,20 @@ impl Router {
         request: ConnectRequest,
         adapter: &EdgeDeviceLogin,
     ) -> Result<DeviceSession, HubError> {
-        Box::pin(DeviceSession::open(self.route(&request.identity), request, Some(adapter.clone())))
-            .await
+        Box::pin(DeviceSession::open(&self.table, request, Some(adapter.clone()))).await
     }
 
-    fn route(&self, identity: &IdentityId) -> &Arc<PartitionSessions> {
-        &self.routes[self.leader.state().partition_of(&identity.device).device_index()]
+    /// Lets the sessions of a device attach to their new leader before the idle ones.
+    pub(crate) fn prioritize_sessions(&self, device: &DeviceId) {
+        self.table
+            .route(self.table.leader.state().partition_of(device))
+            .prioritize(KeyHash::of(device.as_str()));
     }
 
     /// Begins to close `count` random connections of devices, so that they move to other nodes, and ends an earlier such call. Returns
     /// the number that this node can close.
     pub(crate) fn shed_connections(&self, count: usize, per_second: u32) -> usize {
-        let sessions = self
-            .routes
-            .iter()
-            .flat_map(|route| route.sessions())
-            .filter(|session| !session.is_adapter);
+        let sessions = self.table.sessions().filter(|session| !session.is_adapter);
         let mut chosen = Vec::from_iter(sessions.map(|session| Arc::downgrade(&session)));
         chosen.shuffle(&mut rand::rng());
         chosen.truncate(count);
@@ -185,7 +177,7 @@ impl Router {
     /// Asks all sessions of this node to end, because it stops. With `pace`, each session works until its turn.
     /// AMQP ends its sessions itself then.
     pub async fn close_sessions(&self, pace: Option<&GradualClose>) {
-        let sessions = self.routes.iter().flat_map(|route| route.sessions());
+        let sessions = self.table.sessions();
         let Some(pace) = pace else { return sessions.for_each(|session| session.stop()) };
         let turns = sessions.filter(|session| !session.is_amqp).map(|session| async move {
             pace.turn().await;
@@ -227,7 +219,20 @@ impl Router {
         self.live_settings().load().method_payload_bytes_max()
     }
 
-    /// The number of device partitions.
+    /// The layout of the partitions.
+    pub(crate) fn layout(&self) -> Arc<PartitionLayout> {
+        self.leader.facts().layout.load_full()
+    }
+
+    /// See [`Leader::repeat_after_split`].
+    pub(crate) async fn repeat_after_split<T, F: Future<Output = Result<T, HubError>>>(
+        &self,
+        work: impl Fn() -> F,
+    ) -> Result<T, HubError> {
+        self.leader.repeat_after_split(work).await
+    }
+
+    /// The number of partitions that have devices.
     pub(crate) fn partitions(&self) -> u32 {
         self.leader.partition_count()
     }
@@ -386,9 +391,9 @@ impl Router {
         self.leader.event_logs().wait_for_contact(partition).await
     }
 
-    /// The device partition to which a device belongs.
-    pub(crate) fn partition_of(&self, device: &DeviceId) -> PartitionId {
-        self.leader.state().partition_of(device)
+    /// See [`HubState::may_move`].
+    pub(crate) fn may_move(&self) -> bool {
+        self.leader.state().may_move()
     }
 
     pub(crate) fn has_other_nodes(&self) -> bool {

@@ -47,7 +47,7 @@ impl Port {
     fn is_stale(&self, event: &SessionEvent) -> bool {
         matches!(event, SessionEvent::Method { .. })
             && self.is_over_link
-            && self.session.route.leader.facts().condition.lease.overdue() >= STALE_TIME
+            && self.session.table.leader.facts().condition.lease.overdue() >= STALE_TIME
     }
 
     /// An actor on another node does not see that the sink has refused an event.
@@ -87,7 +87,6 @@ impl SessionPort for Port {
     }
 
     fn reply(&self, number: u64, reply: Result<SessionReply, HubError>) {
-        let route = &self.session.route;
         let mut inner = self.session.inner.lock();
         match &reply {
             // The request goes to the leader of a later attempt.
@@ -96,12 +95,12 @@ impl SessionPort for Port {
                 error @ (HubError::NoLeader { .. }
                 | HubError::OutcomeUnknown
                 | HubError::ShuttingDown),
-            ) if route.may_move() => {
+            ) if self.session.table.may_move() => {
                 let may_have_effect = !matches!(error, HubError::NoLeader { .. });
                 if inner.requests.postpone(number, may_have_effect) {
                     // Later requests must not pass this one.
                     inner.target = None;
-                    return route.wake();
+                    return self.session.route().wake();
                 }
             }
             _ => {}

@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::DeviceSession;
 use super::request::{ConnectRequest, D2cReply, SessionSink};
-use super::route::PartitionSessions;
+use super::route::SessionTable;
 
 /// How telemetry is handled.
 #[derive(Clone, Default, PartialEq)]
@@ -90,13 +90,13 @@ impl Probe {
 
     pub(super) async fn connect(
         &self,
-        route: &Arc<PartitionSessions>,
+        table: &Arc<SessionTable>,
         request: ConnectRequest,
     ) -> Result<DeviceSession, HubError> {
         let identity = request.identity.to_string();
         let sink = Some(request.sink.clone());
         let model_id = request.model_id.clone();
-        let mut session = DeviceSession::open(route, request, None).await?;
+        let mut session = DeviceSession::open(table, request, None).await?;
         let number = self.sessions() + 1;
         self.0.send_modify(|state| {
             state.sessions = number;

@@ -146,7 +146,7 @@ impl Router {
         let compare =
             CompareEnrollment { id: id.clone(), etag: guess.map(|enrollment| enrollment.etag) };
         let partition = self.leader.state().partition_of(id.key());
-        let lookups = &self.waiting_room.lookups[partition.device_index()];
+        let lookups = self.waiting_room.lookups(partition);
         let why = "too many requests without valid credentials wait for the leader";
         let turn = if result.is_ok() {
             None

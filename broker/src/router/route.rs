@@ -1,17 +1,19 @@
-//! The sessions of this node in one partition, and the task that moves them to each new leader.
+//! The sessions of this node by partition, and the tasks that move them to each new leader.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use ironhub_api::Request;
 use ironhub_api::requests::device::Authenticate;
 use ironhub_api::session::{CloseReason, OpenSession};
 use ironhub_api::views::Connected;
+use ironhub_api::{Place, Request};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::{DoublingPhase, KeyHash, PerPartition, Split};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -26,37 +28,45 @@ use crate::metrics::leaders::count_resume;
 /// Sessions of a partition that are resumed at the same time. Each one reads its device from disk, and the sessions that are
 /// back already must not wait behind all others.
 const RESUMES_MAX: usize = 64;
+/// Waiting sessions for which the pause before the next attempt grows by [`RETRY_PAUSE`], because each attempt lists them.
+const SESSIONS_PER_PAUSE: usize = 2_000;
 /// Interval between checks whether the former leader has replied.
 const REPLY_CHECK: Duration = Duration::from_millis(2);
 
-pub(super) struct PartitionSessions {
+/// Time for which the sessions of a partition wait for its split, which takes longer the more records it has.
+const SPLIT_TIME: Duration = Duration::from_secs(60);
+
+/// The sessions of all partitions.
+pub(super) struct SessionTable {
     pub(super) leader: Leader,
-    pub(super) partition: PartitionId,
-    /// Limits the telemetry that waits for a leader, or for a reply from another node.
-    pub(super) budget: Arc<Budget>,
     /// Time after which a session without a leader is closed.
     patience: Duration,
-    /// By address.
-    sessions: Mutex<HashMap<usize, Arc<LiveSession>>>,
-    wake: Notify,
+    routes: PerPartition<PartitionSessions>,
 }
 
-impl PartitionSessions {
-    pub(super) fn new(leader: Leader, partition: PartitionId, patience: Duration) -> Arc<Self> {
-        let sessions = Mutex::default();
-        Arc::new(Self {
-            leader,
+impl SessionTable {
+    pub(super) fn start(leader: Leader, patience: Duration) -> Arc<Self> {
+        let table = Arc::new(Self { leader, patience, routes: PerPartition::default() });
+        PartitionId::devices(table.leader.state().layout().first)
+            .for_each(|partition| table.spawn(partition));
+        table
+    }
+
+    pub(super) fn route(&self, partition: PartitionId) -> &PartitionSessions {
+        self.routes.get_or_init(partition, || PartitionSessions {
+            leader: self.leader.clone(),
             partition,
             budget: Arc::default(),
-            patience,
-            sessions,
+            patience: self.patience,
+            sessions: Mutex::default(),
+            urgent: Mutex::default(),
             wake: Notify::new(),
         })
     }
 
-    /// Whether another node can take over. Otherwise it is useless to wait.
+    /// Whether another leader can take over. Otherwise it is useless to wait.
     pub(super) fn may_move(&self) -> bool {
-        self.leader.state().links.has_others()
+        self.leader.state().may_move()
     }
 
     /// Logs a session in, and tries again while the leader moves.
@@ -66,29 +76,104 @@ impl PartitionSessions {
         request: &OpenSession,
     ) -> Result<Connected, HubError> {
         let deadline = Instant::now() + LEADER_TIME;
+        let place = Place::Device(&request.identity.device);
         loop {
-            let target =
-                self.leader.find_leader(self.partition, Authenticate::KIND, deadline).await?;
+            let (partition, target) =
+                self.leader.find_leader(place, Authenticate::KIND, deadline).await?;
             // Before the login, so that no new leader is told that this node has no more sessions.
-            self.sessions.lock().insert(Arc::as_ptr(session).addr(), session.clone());
-            match session.open(&target, request).await {
+            if !self.insert(session, partition, &target) {
+                continue;
+            }
+            match session.open(partition, &target, request).await {
                 Err(HubError::NoLeader { .. }) => self.remove(session),
                 opened => {
-                    if self.leader.state().links.leaders.get(self.partition) != Some(target) {
-                        self.wake();
+                    if self.leader.state().links.leaders.get(partition) != Some(target) {
+                        session.route().wake();
                     }
                     return opened;
                 }
             }
-            self.leader.pause(self.partition, &target, deadline).await?;
+            self.leader.pause(partition, &target, deadline).await?;
         }
     }
 
-    pub(super) fn remove(&self, session: &Arc<LiveSession>) {
-        self.sessions.lock().remove(&Arc::as_ptr(session).addr());
+    /// Returns `false` if the device has just left the partition, because [`Self::hand_over`] may be past.
+    fn insert(&self, session: &Arc<LiveSession>, partition: PartitionId, target: &Target) -> bool {
+        let mut sessions = self.route(partition).sessions.lock();
+        let is_there = self.leader.state().layout().partition_of(session.device) == partition;
+        if is_there {
+            session.assign(partition, Some(target.clone()));
+            sessions.insert(Arc::as_ptr(session).addr(), session.clone());
+        }
+        is_there
     }
 
-    pub(super) fn sessions(&self) -> Vec<Arc<LiveSession>> {
+    pub(super) fn remove(&self, session: &Arc<LiveSession>) {
+        loop {
+            let route = session.route();
+            let mut sessions = route.sessions.lock();
+            if session.route().partition == route.partition {
+                return drop(sessions.remove(&Arc::as_ptr(session).addr()));
+            }
+        }
+    }
+
+    pub(super) fn sessions(&self) -> impl Iterator<Item = Arc<LiveSession>> {
+        self.routes.iter().flat_map(|(_, route)| route.sessions())
+    }
+
+    /// Starts the task of a partition. It starts those of its children when they have all their sessions, and closes its own
+    /// sessions when it is dropped.
+    fn spawn(self: &Arc<Self>, partition: PartitionId) {
+        let table = self.clone();
+        self.leader.state().worker(partition).spawn(async move {
+            let (route, state) = (table.route(partition), table.leader.state());
+            let _sessions = scopeguard::guard((), |()| {
+                for session in route.sessions() {
+                    session.close(CloseReason::ShuttingDown);
+                }
+            });
+            let splits = state.layout().splits_of(partition);
+            for split in splits {
+                tokio::select! {
+                    biased;
+                    () = state.wait_for_layout(|layout| layout.includes(split)) => {}
+                    never = route.run() => match never {},
+                }
+                table.hand_over(split);
+                table.spawn(split.child());
+            }
+        });
+    }
+
+    fn hand_over(&self, split: Split) {
+        let child = split.child();
+        let [mut from, mut to] = [split.parent, child].map(|id| self.route(id).sessions.lock());
+        for (address, session) in
+            from.extract_if(|_, session| session.device.partition(split.modulus) == child)
+        {
+            session.assign(child, None);
+            to.insert(address, session);
+        }
+        from.shrink_to_fit();
+    }
+}
+
+pub(super) struct PartitionSessions {
+    leader: Leader,
+    pub(super) partition: PartitionId,
+    /// Limits the telemetry that waits for a leader, or for a reply from another node.
+    pub(super) budget: Arc<Budget>,
+    patience: Duration,
+    /// By address. Locked before the state of a session.
+    sessions: Mutex<HashMap<usize, Arc<LiveSession>>>,
+    /// The devices for which a request waits. Nothing else is locked while this is.
+    urgent: Mutex<BTreeSet<KeyHash>>,
+    wake: Notify,
+}
+
+impl PartitionSessions {
+    fn sessions(&self) -> Vec<Arc<LiveSession>> {
         self.sessions.lock().values().cloned().collect()
     }
 
@@ -97,16 +182,34 @@ impl PartitionSessions {
         self.wake.notify_one();
     }
 
-    /// Keeps the sessions attached to the leader. Closes them when it is dropped.
-    pub(super) async fn run(self: Arc<Self>) {
-        let _sessions = scopeguard::guard((), |()| {
-            for session in self.sessions() {
-                session.close(CloseReason::ShuttingDown);
+    /// Lets the sessions of a device resume before the idle ones, which can take seconds in a large partition.
+    pub(super) fn prioritize(&self, device: KeyHash) {
+        self.urgent.lock().insert(device);
+    }
+
+    /// Yields the sessions in the order of their urgency at that moment.
+    fn order(&self, sessions: Vec<Arc<LiveSession>>) -> impl Iterator<Item = Arc<LiveSession>> {
+        let mut waiting = BTreeMap::new();
+        for (number, session) in sessions.into_iter().enumerate() {
+            if session.has_work() {
+                self.prioritize(session.device);
             }
-        });
+            waiting.insert((session.device, number), session);
+        }
+        std::iter::from_fn(move || take_next(&mut waiting, &mut self.urgent.lock()))
+    }
+
+    /// Keeps the sessions attached to the leader.
+    async fn run(&self) -> Infallible {
         let leaders = &self.leader.state().links.leaders;
         loop {
-            let Some(target) = leaders.find(self.partition, self.patience).await else {
+            let mut found = leaders.find(self.partition, self.patience).await;
+            if found.is_none()
+                && self.leader.state().layout().phase() == Some(DoublingPhase::Splitting)
+            {
+                found = leaders.find(self.partition, SPLIT_TIME).await;
+            }
+            let Some(target) = found else {
                 self.give_up(&self.sessions());
                 let _ = timeout(
                     self.patience,
@@ -153,20 +256,31 @@ impl PartitionSessions {
             if progress.elapsed() >= self.patience {
                 return self.give_up(&waiting);
             }
-            let resumes =
-                waiting.into_iter().map(|session| self.resume(session, target, replies_end));
+            // An overloaded leader refuses all sessions, and further attempts would keep it overloaded.
+            let pause = RETRY_PAUSE * (1 + (waiting.len() / SESSIONS_PER_PAUSE).min(20) as u32);
+            let refused = AtomicUsize::new(0);
+            let resumes = self
+                .order(waiting)
+                .take_while(|_| refused.load(Ordering::Relaxed) < RESUMES_MAX)
+                .map(|session| self.resume(session, target, replies_end));
             let mut resumes = stream::iter(resumes).buffer_unordered(RESUMES_MAX);
             let mut is_complete = true;
             loop {
                 match timeout(self.patience, resumes.next()).await {
-                    Ok(Some(Resumed::Yes | Resumed::Closed)) => progress = Instant::now(),
-                    Ok(Some(Resumed::Later)) => is_complete = false,
+                    Ok(Some(Resumed::Yes | Resumed::Closed)) => {
+                        progress = Instant::now();
+                        refused.store(0, Ordering::Relaxed);
+                    }
+                    Ok(Some(Resumed::Later)) => {
+                        is_complete = false;
+                        refused.fetch_add(1, Ordering::Relaxed);
+                    }
                     Ok(None) if is_complete => return,
                     Ok(None) | Err(_) => break,
                 }
             }
             drop(resumes);
-            sleep(RETRY_PAUSE).await;
+            sleep(pause).await;
         }
     }
 
@@ -201,6 +315,39 @@ impl PartitionSessions {
         for session in sessions {
             count_resume("timeout");
             session.close(CloseReason::NodeLost);
+        }
+    }
+}
+
+/// A device stays `urgent` as long as it has a session in `waiting`.
+fn take_next<T>(
+    waiting: &mut BTreeMap<(KeyHash, usize), T>,
+    urgent: &mut BTreeSet<KeyHash>,
+) -> Option<T> {
+    while let Some(&device) = urgent.first() {
+        if let Some((&key, _)) = waiting.range((device, 0)..=(device, usize::MAX)).next() {
+            return waiting.remove(&key);
+        }
+        urgent.pop_first();
+    }
+    waiting.pop_first().map(|(_, session)| session)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_sessions_of_an_urgent_device_come_first_and_each_comes_once() {
+        let names = ["a", "b", "c", "a", "b", "c"];
+        for name in names {
+            let mut waiting = (0..)
+                .zip(names)
+                .map(|(number, name)| ((KeyHash::of(name), number), name))
+                .collect();
+            let mut urgent = BTreeSet::from([name, "elsewhere"].map(KeyHash::of));
+            let order = Vec::from_iter(std::iter::from_fn(|| take_next(&mut waiting, &mut urgent)));
+            assert_eq!((&order[..2], order.len(), urgent.len()), (&[name; 2][..], names.len(), 0));
         }
     }
 }

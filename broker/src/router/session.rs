@@ -16,6 +16,7 @@ use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::method::MethodAnswer;
+use ironhub_domain::partition::KeyHash;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -25,7 +26,7 @@ use super::request::{
     Pending,
 };
 use super::requests::Recipient;
-use super::route::PartitionSessions;
+use super::route::SessionTable;
 use crate::clock;
 use crate::metrics::device as meters;
 
@@ -42,8 +43,8 @@ struct Ending(Arc<LiveSession>);
 
 impl Drop for Ending {
     fn drop(&mut self) {
-        let LiveSession { route, is_amqp, .. } = &*self.0;
-        let is_stopped = *is_amqp && route.may_move() && route.leader.is_stopping();
+        let LiveSession { table, is_amqp, .. } = &*self.0;
+        let is_stopped = *is_amqp && table.may_move() && table.leader.is_stopping();
         let stop = is_stopped.then_some(CloseReason::ShuttingDown);
         self.0.control(Control { stop, end: true, ..Control::default() });
     }
@@ -57,24 +58,29 @@ impl Drop for DeviceSession {
 
 impl DeviceSession {
     pub(super) async fn open(
-        route: &Arc<PartitionSessions>,
+        table: &Arc<SessionTable>,
         request: ConnectRequest,
         adapter: Option<EdgeDeviceLogin>,
     ) -> Result<Self, HubError> {
         let ConnectRequest { identity, credentials, start, model_id, protocol, sink } = request;
         let received = clock::hub_time();
         let request = OpenSession { identity, credentials, start, model_id, adapter, received };
-        let live = Ending(LiveSession::new(route.clone(), sink, protocol));
+        let live = Ending(LiveSession::new(
+            table.clone(),
+            KeyHash::of(request.identity.device.as_str()),
+            sink,
+            protocol,
+        ));
         let opened = async {
-            if let Err(error) = route.leader.check_admits_sessions() {
+            if let Err(error) = table.leader.check_admits_sessions() {
                 let OpenSession { identity, credentials, .. } = &request;
-                return Err(route
+                return Err(table
                     .leader
                     .logins()
                     .refusal(identity, credentials, error, Instant::now())
                     .await);
             }
-            route.open(&live.0, &request).await
+            table.open(&live.0, &request).await
         };
         let connected =
             opened.await.inspect_err(|error| meters::login_refused(protocol, error.label()))?;
@@ -224,8 +230,8 @@ impl DeviceSession {
         match published.await {
             // The leader has moved, and the next one knows only the newer session. A node that stops may have been away
             // for long, so its wills would be outdated.
-            Err(HubError::SessionFenced) if !session.route.leader.is_stopping() => {
-                session.route.leader.call(SendD2c { identity, auth, messages: vec![message] }).await
+            Err(HubError::SessionFenced) if !session.table.leader.is_stopping() => {
+                session.table.leader.call(SendD2c { identity, auth, messages: vec![message] }).await
             }
             published => published,
         }

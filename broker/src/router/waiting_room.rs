@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::PerPartition;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -16,18 +18,18 @@ const PLACE_BYTES: usize = 4096;
 /// Requests without valid credentials that ask the leader of one partition at the same time.
 const LOOKUPS_MAX: usize = 16;
 
+#[derive(Default)]
 pub(super) struct WaitingRoom {
     /// The places in use, by the share of their enrollment.
     places: Mutex<HashMap<String, usize>>,
     /// One for each device partition, so that one without a leader does not block the others.
-    pub(super) lookups: Vec<Semaphore>,
+    lookups: PerPartition<Semaphore>,
     pub(super) suspects: Suspects,
 }
 
 impl WaitingRoom {
-    pub(super) fn new(partitions: u32) -> Self {
-        let lookups = (0..partitions).map(|_| Semaphore::new(LOOKUPS_MAX)).collect();
-        Self { places: Mutex::default(), lookups, suspects: Suspects::default() }
+    pub(super) fn lookups(&self, partition: PartitionId) -> &Semaphore {
+        self.lookups.get_or_init(partition, || Semaphore::new(LOOKUPS_MAX))
     }
 
     /// Takes the places for a request until the result is dropped. A share gets at most as many as remain free.
@@ -68,7 +70,7 @@ mod tests {
 
     #[test]
     fn a_group_leaves_room_for_others_whatever_the_size_of_its_requests() {
-        let room = WaitingRoom::new(1);
+        let room = WaitingRoom::default();
         let fill =
             |share, bytes| std::iter::from_fn(|| room.try_enter(share, bytes)).collect::<Vec<_>>();
         let visits = [fill("a", 63 * 1024), fill("b", 0), fill("c", 0)];

@@ -32,6 +32,8 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /cluster/nodes/{}/remove
          POST /cluster/nodes/{}/keep
          POST /cluster/resize/{}
+         POST /cluster/double/{}
+         POST /cluster/finalize
          POST /cluster/moves/pause
          POST /cluster/moves/resume
          POST /cluster/connections/rebalance

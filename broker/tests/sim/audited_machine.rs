@@ -12,9 +12,6 @@ use parking_lot::Mutex;
 
 use crate::stored::Stored;
 
-/// An upper limit for the number of groups in the simulator.
-pub const GROUPS_MAX: u32 = 64;
-
 /// Derives the expected state of one group from its committed commands.
 pub trait Auditor: Default + Send + 'static {
     /// A deliberate error.

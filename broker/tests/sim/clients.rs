@@ -20,7 +20,7 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use crate::audit::{GroupHistory, Mistake};
-use crate::audited_machine::{AuditedMachine, GROUPS_MAX, History};
+use crate::audited_machine::{AuditedMachine, History};
 use crate::command_factory::{CommandFactory, modules};
 use crate::ledger::identity_of;
 
@@ -166,7 +166,7 @@ impl Workload for Clients {
     type Machine = AuditedMachine<GroupHistory>;
 
     fn machine(&self, group: GroupId, _defects: Defects) -> Self::Machine {
-        let machine = PartitionMachine::new(group, Watermarks::new(GROUPS_MAX));
+        let machine = PartitionMachine::new(group, Watermarks::default());
         AuditedMachine { machine, history: self.history.clone(), mistake: self.mistake }
     }
 

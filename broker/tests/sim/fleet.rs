@@ -23,7 +23,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
-use crate::audited_machine::{AuditedMachine, GROUPS_MAX, History};
+use crate::audited_machine::{AuditedMachine, History};
 use crate::command_factory::fresh;
 use crate::fleet_audit::{FleetHistory, FleetMistake};
 use crate::plans::{FLOORS, Plans};
@@ -236,7 +236,7 @@ impl Workload for Fleet {
     type Machine = AuditedMachine<FleetHistory>;
 
     fn machine(&self, group: GroupId, _defects: Defects) -> Self::Machine {
-        let machine = PartitionMachine::new(group, Watermarks::new(GROUPS_MAX));
+        let machine = PartitionMachine::new(group, Watermarks::default());
         AuditedMachine { machine, history: self.history.clone(), mistake: self.mistake }
     }
 

@@ -21,7 +21,6 @@ use ironhub_domain::time::UnixMs;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use crate::audited_machine::GROUPS_MAX;
 use crate::command_factory::fresh;
 
 /// The type of a command, which determines what its acknowledgement guarantees.
@@ -84,7 +83,7 @@ impl Workload for Telemetry {
     type Machine = PartitionMachine;
 
     fn machine(&self, group: GroupId, _defects: Defects) -> PartitionMachine {
-        PartitionMachine::new(group, Watermarks::new(GROUPS_MAX))
+        PartitionMachine::new(group, Watermarks::default())
     }
 
     fn command(&mut self, _group: GroupId, number: u64, rng: &mut StdRng) -> Bytes {
@@ -200,11 +199,10 @@ fn events(group: GroupId, store: &dyn StateStore) -> Result<Vec<Event>, String> 
             .map_err(|error| error.to_string())?;
     }
     copy.write(&rows).map_err(|error| error.to_string())?;
-    let watermarks = Watermarks::new(GROUPS_MAX);
+    let watermarks = Watermarks::default();
     let mut machine = PartitionMachine::new(group, watermarks.clone());
     machine.reload(group, &copy).map_err(|error| error.to_string())?;
-    let watermark =
-        watermarks.subscribe(group.partition(), Stream::BUILT_IN).ok_or("no such group")?;
+    let watermark = watermarks.subscribe(group.partition(), Stream::BUILT_IN);
     let reader = EventReader::new(Arc::new(copy), group.partition(), Stream::BUILT_IN, watermark);
     reader.read(0, usize::MAX, usize::MAX).map_err(|error| error.to_string())
 }

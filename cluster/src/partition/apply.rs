@@ -106,6 +106,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             let version = batch.version;
             return Err(ReplicaError::NewerCommands { index, version, known }.into());
         }
+        self.shared.config.commands_version.raise(batch.version);
         let waiting = self.proposals.on_applied(index, entry.term, defects, |reply| {
             answers.push((reply, Err(ProposeError::Dropped)));
         });

@@ -1,9 +1,31 @@
 //! Settings of an engine.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
 use super::defect::Defects;
 use super::limits::{FLUSH_BYTES, FLUSH_TICKS, LOG_BYTES_KEPT};
 use super::transport::HubId;
 use crate::machine::{GroupId, NodeId};
+
+/// The version of the commands that a node writes, starting at 1. Clones share it.
+///
+/// The owner of the engine raises it when all nodes know a newer one. The engine raises it to that of each entry that it applies,
+/// so that a new leader does not return to older rules.
+#[derive(Clone, Debug, Default)]
+pub struct WrittenVersion(Arc<AtomicU16>);
+
+impl WrittenVersion {
+    /// The highest version so far.
+    pub fn get(&self) -> u16 {
+        self.0.load(Ordering::Relaxed).max(1)
+    }
+
+    /// Ignores a lower version.
+    pub fn raise(&self, version: u16) {
+        self.0.fetch_max(version, Ordering::Relaxed);
+    }
+}
 
 /// Settings of one node's engine. They do not change while it runs.
 #[derive(Clone, Debug)]
@@ -29,11 +51,10 @@ pub struct EngineConfig {
     pub orphan_term: u64,
     /// An orphaned group starts without data if its replica has never received any. Otherwise such a replica fails.
     pub orphans_start_empty: bool,
-    /// Version of the command set that this node writes; at most [`StateMachine::COMMANDS_VERSION`]. `None` is the
-    /// newest. In a rolling upgrade the nodes keep the old version until all of them know the new one.
+    /// The engine writes no version above [`StateMachine::COMMANDS_VERSION`].
     ///
     /// [`StateMachine::COMMANDS_VERSION`]: crate::StateMachine::COMMANDS_VERSION
-    pub commands_version: Option<u16>,
+    pub commands_version: WrittenVersion,
     /// Log bytes after which applied state is flushed and the log is compacted.
     pub flush_bytes: u64,
     /// Ticks after which applied state is flushed, even if fewer than `flush_bytes` were written.
@@ -56,7 +77,7 @@ impl EngineConfig {
             orphaned: Vec::new(),
             orphan_term: 0,
             orphans_start_empty: false,
-            commands_version: None,
+            commands_version: WrittenVersion::default(),
             flush_bytes: FLUSH_BYTES,
             flush_ticks: FLUSH_TICKS,
             log_bytes_kept: LOG_BYTES_KEPT,

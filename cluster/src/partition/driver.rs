@@ -16,6 +16,7 @@ use super::limits::{POLL_INPUTS_MAX, TICK};
 use super::membership::MemberChange;
 use super::output::{Output, WriteRequest, WriteToken};
 use super::pacing::Pacing;
+use super::replicas::NewReplica;
 use super::snapshot::SnapshotOutput;
 use super::ticks;
 use super::transport::{Envelope, MessageKind, PeerMessage, Sender, Transport};
@@ -64,7 +65,8 @@ pub(super) enum Event<M> {
     Membership(GroupId, Vec<MemberChange>, DoneReply),
     Transfer(GroupId, NodeId),
     View(GroupId, u64, ViewReply),
-    Create(GroupId, ReplicaId, Box<M>),
+    Create(GroupId, Box<NewReplica<M>>),
+    EndTerm(GroupId, u64),
     Destroy(GroupId, ReplicaId),
     Messages(Envelope),
     Disconnected(NodeId),
@@ -255,8 +257,10 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
             }
             Event::Transfer(group, to) => self.engine.transfer_leader(group, to),
             Event::View(group, index, reply) => self.engine.view_at(group, index, reply),
-            Event::Create(group, replica, machine) => {
-                if !self.engine.create(group, replica, *machine) {
+            Event::EndTerm(group, term) => self.engine.end_term(group, term),
+            Event::Create(group, new) => {
+                let replica = new.id;
+                if !self.engine.add(group, *new) {
                     tracing::warn!(partition = %group, %replica, "this node already has a replica");
                 }
             }

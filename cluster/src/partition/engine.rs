@@ -281,6 +281,15 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
     }
 
+    /// If this node leads in `term`, it campaigns for the next one, and usually wins within a round trip. All work that is bound
+    /// to the term ends, as if the leader had moved.
+    pub fn end_term(&mut self, group: GroupId, term: u64) {
+        if let Some(&slot) = self.slot_of_group.get(&group) {
+            self.with(slot, |group, _| Ok(group.end_term(term)?));
+            self.mark_dirty(slot);
+        }
+    }
+
     /// Sets whether the disk is nearly full. While it is, the engine transfers its leaderships. A group that finds no
     /// successor accepts only proposals that free space.
     pub fn set_storage_full(&mut self, full: bool) {

@@ -231,8 +231,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             && self.raft.raft.lead_transferee.is_none()
             && self.proposals.unapplied_bytes() < UNAPPLIED_BYTES_MAX
         {
-            let version = self.shared.config.commands_version;
-            let version = version.unwrap_or(M::COMMANDS_VERSION).min(M::COMMANDS_VERSION);
+            let version = self.shared.config.commands_version.get().min(M::COMMANDS_VERSION);
             let entry = self.proposals.next_entry(version);
             crate::metrics::count_entry(entry.replies.len());
             let bytes = entry.data.len();

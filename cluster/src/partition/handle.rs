@@ -11,6 +11,7 @@ use crossbeam_channel::{Sender, TrySendError};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
+use super::config::WrittenVersion;
 use super::driver::{DoneReply, Event, Proposal, ProposalReply};
 use super::error::ProposeError;
 use super::limits::{BATCH_BYTES_FULL, INBOX_BYTES_MAX, LEASE_TICKS, TICK};
@@ -99,6 +100,7 @@ pub(super) struct Inbox<M: StateMachine> {
     /// Whether `proposals` must not wait for the next batch.
     pub(super) is_urgent: AtomicBool,
     pub(super) poll_schedule: PollSchedule,
+    pub(super) version: WrittenVersion,
     /// The time at which `proposals` got a command while it was empty. The engine thread takes it.
     pub(super) first_arrival: Mutex<Option<Instant>>,
     pub(super) events: EventSender<M>,
@@ -107,6 +109,7 @@ pub(super) struct Inbox<M: StateMachine> {
     pub(super) bytes: AtomicUsize,
     /// [`uptime`] of the last tick, in milliseconds.
     pub(super) ticked_at: AtomicU64,
+    pub(super) views: Arc<Views>,
 }
 
 /// Time since the machine started. Unlike `Instant`, it includes the time in which the machine was suspended.
@@ -138,6 +141,16 @@ impl<M: StateMachine> PartitionHandle<M> {
     /// The partition.
     pub fn group(&self) -> GroupId {
         self.group
+    }
+
+    /// The version with which this node writes commands. It is the same for all partitions.
+    pub fn commands_version(&self) -> &WrittenVersion {
+        &self.inbox.version
+    }
+
+    /// A handle to another partition of the same node.
+    pub fn sibling(&self, group: GroupId) -> Self {
+        Self { group, inbox: Arc::clone(&self.inbox), view: self.inbox.views.of(group) }
     }
 
     /// Proposes a command. The receiver gets the outcome when the command is durable on a quorum and applied here, or
@@ -213,6 +226,14 @@ impl<M: StateMachine> PartitionHandle<M> {
     /// As [`read_barrier`](Self::read_barrier).
     pub fn transfer_leader(&self, to: NodeId) -> Result<(), ProposeError> {
         self.send(Event::Transfer(self.group, to))
+    }
+
+    /// See [`Engine::end_term`](super::Engine::end_term).
+    ///
+    /// # Errors
+    /// As [`read_barrier`](Self::read_barrier).
+    pub fn end_term(&self, term: u64) -> Result<(), ProposeError> {
+        self.send(Event::EndTerm(self.group, term))
     }
 
     /// Requests the state of this replica right after the log entry at `index`, so that replicas can be compared. If

@@ -1,9 +1,10 @@
 //! Follows the leadership of a group, answers proposers when it changes, and sets election timeouts.
 
 use raft::StateRole;
+use raft::eraftpb::{Message, MessageType};
 
 use super::defect::Defect;
-use super::error::ProposeError;
+use super::error::{ProposeError, ReplicaError};
 use super::group::Group;
 use super::limits::{
     COMMIT_TICKS, ELECTION_TICKS_MIN, ELECTION_TICKS_SPREAD, LEASE_TICKS, RELUCTANT_TICKS,
@@ -96,6 +97,25 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             self.raft.raft.become_follower(term, raft::INVALID_ID);
             self.pin_election_timeout();
         }
+    }
+
+    pub(super) fn end_term(&mut self, term: u64) -> Result<(), ReplicaError> {
+        if !self.leads() || self.raft.raft.term != term {
+            return Ok(());
+        }
+        let raft = &mut self.raft.raft;
+        raft.become_follower(term, raft::INVALID_ID);
+        if self.members.is_alone(self.replica) {
+            // The first tick after its log is durable starts the election.
+            raft.election_elapsed = ELECTION_TICKS_MIN + ELECTION_TICKS_SPREAD + RELUCTANT_TICKS;
+        } else {
+            // As in a transfer, the followers vote although the lease has not ended.
+            let mut order = Message::default();
+            order.set_msg_type(MessageType::MsgTimeoutNow);
+            raft.step(order).map_err(|error| ReplicaError::Raft(error.to_string()))?;
+        }
+        self.pin_election_timeout();
+        Ok(())
     }
 
     /// Ends the leader's lease early if `node` is the leader: a broken connection usually means that its process ended.

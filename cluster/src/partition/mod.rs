@@ -60,7 +60,7 @@ mod views;
 mod wakeup;
 mod workers;
 
-pub use config::EngineConfig;
+pub use config::{EngineConfig, WrittenVersion};
 pub use defect::{Defect, Defects};
 pub use engine::Engine;
 pub use error::{NodeError, ProposeError, ReplicaError};
@@ -71,6 +71,7 @@ pub use output::{
     FetchRequest, FetchResult, GroupStatus, Leadership, Output, WriteRequest, WriteToken,
 };
 pub use poll_schedule::{PollSchedule, WorkTurn};
+pub use recovery::ORPHAN_TERM_GAP;
 pub use rollback::LogPosition;
 pub use snapshot::{IncomingMoves, SnapshotConfig, SnapshotOutput, Snapshots};
 pub use ticks::until_aligned;

@@ -19,6 +19,7 @@ use super::handle::{EventSender, Inbox, PartitionHandle, Views, WAKES_NEVER, upt
 use super::limits::{INBOX_INPUTS_MAX, SYNC_INTERVAL};
 use super::pacing::Pacing;
 use super::poll_schedule::PollSchedule;
+use super::replicas::NewReplica;
 use super::snapshot::{IncomingMoves, SnapshotConfig, Snapshots};
 use super::transport::{Envelope, MessageKind, Transport};
 use super::wakeup::Wakeup;
@@ -63,7 +64,7 @@ type Failure = watch::Sender<Option<Arc<NodeError>>>;
 /// cannot be trusted until it is recovered.
 pub struct Node<M: StateMachine> {
     inbox: Arc<Inbox<M>>,
-    views: Arc<Views>,
+
     threads: Mutex<Vec<JoinHandle<()>>>,
     failure: Failure,
     moves: IncomingMoves,
@@ -87,6 +88,7 @@ impl<M: StateMachine> Node<M> {
         let views = Arc::new(Views::default());
         let defects = config.engine.defects;
         config.engine.run = rand::random();
+        let version = config.engine.commands_version.clone();
         let engine = Engine::open(config.engine, Arc::clone(&log), Arc::clone(&state), machines)?;
         let mut snapshot_config = SnapshotConfig::new(rand::random());
         snapshot_config.defects = defects;
@@ -102,9 +104,11 @@ impl<M: StateMachine> Node<M> {
         let (commands_in, commands) = unbounded();
         let inbox = Arc::new(Inbox {
             proposals: proposals_in,
+            views: Arc::clone(&views),
             wakes_from: AtomicU8::new(WAKES_NEVER),
             is_urgent: AtomicBool::new(false),
             poll_schedule: PollSchedule::default(),
+            version,
             first_arrival: Mutex::default(),
             events: events_in.clone(),
             snapshots: messages_in,
@@ -123,15 +127,14 @@ impl<M: StateMachine> Node<M> {
             flush_jobs,
             snapshots: commands_in,
             transport,
-            views: Arc::clone(&views),
+            views,
             state: Arc::clone(&state),
         };
         // Publishes before the threads start. A replica without a status would seem lost, and the leader would replace
         // it.
         driver.publish_statuses();
         let failure: Failure = watch::Sender::new(None);
-        let running =
-            Self { inbox, views, threads: Mutex::default(), failure, moves: snapshots.moves() };
+        let running = Self { inbox, threads: Mutex::default(), failure, moves: snapshots.moves() };
         let writer_log = Arc::clone(&log);
         let writer_state = Arc::clone(&state);
         let writer_events = events_in.clone();
@@ -149,7 +152,7 @@ impl<M: StateMachine> Node<M> {
 
     /// A handle to one partition. If this node has no replica of it, every request is answered with `UnknownGroup`.
     pub fn partition(&self, group: GroupId) -> PartitionHandle<M> {
-        PartitionHandle { group, inbox: Arc::clone(&self.inbox), view: self.views.of(group) }
+        PartitionHandle { group, inbox: Arc::clone(&self.inbox), view: self.inbox.views.of(group) }
     }
 
     /// Adds an empty replica of a group; see [`Engine::create`].
@@ -162,7 +165,26 @@ impl<M: StateMachine> Node<M> {
         replica: ReplicaId,
         machine: M,
     ) -> Result<(), ProposeError> {
-        self.inbox.events.try_send(Event::Create(group, replica, Box::new(machine)))
+        let new = NewReplica { id: replica, machine, first_term: None };
+        self.inbox.events.try_send(Event::Create(group, Box::new(new)))
+    }
+
+    /// Creates a group without data, whose only voter is this replica. It leads in a term above `first_term`.
+    ///
+    /// If an earlier attempt may have left replicas on other nodes, raise `first_term` by
+    /// [`ORPHAN_TERM_GAP`](super::ORPHAN_TERM_GAP), and do not use leaders of lower terms.
+    ///
+    /// # Errors
+    /// As [`create`](Self::create).
+    pub fn bootstrap(
+        &self,
+        group: GroupId,
+        replica: ReplicaId,
+        machine: M,
+        first_term: u64,
+    ) -> Result<(), ProposeError> {
+        let new = NewReplica { id: replica, machine, first_term: Some(first_term) };
+        self.inbox.events.try_send(Event::Create(group, Box::new(new)))
     }
 
     /// Deletes a replica with its data; see [`Engine::destroy`].

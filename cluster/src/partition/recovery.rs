@@ -5,7 +5,7 @@ use raft::eraftpb::ConfState;
 use super::error::ReplicaError;
 use super::record::Applied;
 use crate::log::{GroupLog, HardState, LogStart, LogStore};
-use crate::machine::{GroupId, NodeId, ReplicaId};
+use crate::machine::{GroupId, ReplicaId};
 
 /// Index and term at which every group is bootstrapped. The initial configuration is not in the log, so a new replica
 /// must get a snapshot. If the log started at index 1, Raft would send it the log instead.
@@ -14,7 +14,7 @@ const FIRST_TERM: u64 = 1;
 /// A former member that lags by more terms was given up in a [recovery](super::EngineConfig::orphan_term).
 pub(super) const RECOVERY_TERMS_MIN: u64 = 1_000;
 /// A recovery skips at least these terms, because the lost replicas may have held elections without this one.
-const ORPHAN_TERM_GAP: u64 = 10 * RECOVERY_TERMS_MIN;
+pub const ORPHAN_TERM_GAP: u64 = 10 * RECOVERY_TERMS_MIN;
 
 /// The state, hard state and log range with which a replica is opened.
 #[derive(Debug)]
@@ -36,8 +36,8 @@ impl Plan {
     }
 
     /// Bootstraps a group. All founders compute the same plan. The caller must store `applied`.
-    pub(super) fn bootstrap(founders: &[NodeId]) -> Self {
-        let voters: Vec<u64> = founders.iter().map(|node| ReplicaId::first(*node).0).collect();
+    pub(super) fn bootstrap(founders: impl IntoIterator<Item = ReplicaId>) -> Self {
+        let voters: Vec<u64> = founders.into_iter().map(|replica| replica.0).collect();
         let members = ConfState::from((voters, Vec::new()));
         let index = FIRST_INDEX;
         let term = FIRST_TERM;

@@ -29,8 +29,16 @@ pub(super) enum Replica<M: StateMachine, P, D> {
     },
     /// Log and state are being deleted. `next` is the replica to create afterwards.
     Deleting {
-        next: Option<(ReplicaId, M)>,
+        next: Option<NewReplica<M>>,
     },
+}
+
+/// A replica that waits for the deletion of earlier rows.
+pub(super) struct NewReplica<M> {
+    pub(super) id: ReplicaId,
+    pub(super) machine: M,
+    /// Set if it bootstraps the group as its only voter.
+    pub(super) first_term: Option<u64>,
 }
 
 /// A group and its replica on this node, if there is one.
@@ -148,7 +156,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             && applied.is_none()
             && known.last_index == 0
         {
-            let plan = Plan::bootstrap(&[]).make_only_voter(replica, orphan_term)?;
+            let plan = Plan::bootstrap([]).make_only_voter(replica, orphan_term)?;
             self.shared.state.write(&[plan.applied.put(id)])?;
             return Ok(plan);
         }
@@ -171,7 +179,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             }
             Ok(_) => {}
         }
-        let plan = Plan::bootstrap(founders);
+        let plan = Plan::bootstrap(founders.iter().copied().map(ReplicaId::first));
         self.shared.state.write(&[plan.applied.put(id)])?;
         Ok(Ok(Some(plan)))
     }
@@ -179,13 +187,17 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
     /// Adds an empty replica of a group, which the leader will bring up to date as soon as it is a member. Rows of an
     /// earlier replica are deleted first. Returns `false` if this node still has a replica of the group.
     pub fn create(&mut self, group: GroupId, replica: ReplicaId, machine: M) -> bool {
+        self.add(group, NewReplica { id: replica, machine, first_term: None })
+    }
+
+    pub(super) fn add(&mut self, group: GroupId, new: NewReplica<M>) -> bool {
         let slot = self.slot(group);
         let place = &mut self.slots[slot].replica;
         match place {
             Replica::Running(_) | Replica::Failed { .. } => return false,
-            Replica::Deleting { next } => *next = Some((replica, machine)),
+            Replica::Deleting { next } => *next = Some(new),
             Replica::Absent => {
-                *place = Replica::Deleting { next: Some((replica, machine)) };
+                *place = Replica::Deleting { next: Some(new) };
                 self.out.delete.push(group);
             }
         }
@@ -198,7 +210,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         let Some(&slot) = self.slot_of_group.get(&group) else { return };
         match &mut self.slots[slot].replica {
             Replica::Deleting { next } => {
-                next.take_if(|(next, _)| *next == replica);
+                next.take_if(|next| next.id == replica);
                 return;
             }
             Replica::Running(group) if group.replica == replica => {
@@ -224,8 +236,16 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 return;
             }
         };
-        if let Some((replica, machine)) = next {
-            match Group::new(group, replica, machine, Plan::empty(), true, &self.shared) {
+        if let Some(NewReplica { id: replica, machine, first_term }) = next {
+            let mut plan = Plan::empty();
+            if let Some(term) = first_term {
+                plan = Plan::bootstrap([replica]);
+                plan.hard_state.term = plan.hard_state.term.max(term);
+                if let Err(error) = self.shared.state.write(&[plan.applied.put(group)]) {
+                    return self.fail_replica(slot, replica, error.into());
+                }
+            }
+            match Group::new(group, replica, machine, plan, true, &self.shared) {
                 Ok(group) => self.slots[slot].replica = Replica::Running(Box::new(group)),
                 // The store is still damaged after the rows were deleted. It is rebuilt at the next start.
                 Err(ReplicaError::Storage(error)) => {

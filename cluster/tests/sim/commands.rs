@@ -58,8 +58,8 @@ impl Disks {
     ) -> (Option<u16>, Option<Arc<ReplicaError>>) {
         let log = SegmentLog::open(Arc::new(self.log.clone()), LogOptions::default()).unwrap();
         let log = Arc::new(log);
-        let mut config = EngineConfig::new(NodeId(1), Some(vec![NodeId(1)]));
-        config.commands_version = version;
+        let config = EngineConfig::new(NodeId(1), Some(vec![NodeId(1)]));
+        config.commands_version.raise(version.unwrap_or(M::COMMANDS_VERSION));
         let state = Arc::new(self.state.clone());
         let machines = vec![(GROUP, machine)];
         let mut engine: Engine<M, (), ()> =
@@ -188,4 +188,10 @@ fn groups_take_turns_when_their_commands_exceed_one_write() {
     for group in groups {
         assert!(written.contains(&group), "{written:?}");
     }
+}
+
+#[test]
+fn a_leader_continues_with_the_version_of_the_entries_that_it_has_applied() {
+    let disks = written_by_a_newer_version(None);
+    assert_eq!(disks.run(Machine::<3, 2>, Some(1), Some(1)).0, Some(2));
 }

@@ -8,8 +8,10 @@ allowFewerZones: false
 # Host name that clients use, also in certificates and connection strings. Set it at the installation: a hub with
 # several nodes cannot change it. Empty: the name of the service inside the cluster, such as `hub.default.svc`
 hostname: ""
-# Number of partitions of a new hub, 1 to 1024. It cannot be changed later
+# Number of partitions of a new hub, 1 to 1024. To raise it later, set `doublePartitionsTo`
 partitions: 32
+# Double the partitions of the running hub until it has this number (docs/operations/partitions.md). 0: leave them
+doublePartitionsTo: 0
 # Settings of the hub, with the keys of docs/reference/settings.md, such as `events: {retention_hours: 72}`. A job
 # applies them after each installation and upgrade; nodes do not restart. Settings that you remove here keep their last
 # value
@@ -194,15 +196,24 @@ restore:
   identitySecret: ""
 
 loadTest:
-  # Create a job that sends telemetry to the hub after each installation and upgrade, and prints a report
+  # Run a load test after each installation and upgrade (docs/operations/loadtest.md). Helm waits for its verdict, and
+  # ends it after 5 minutes unless you set a longer `--timeout`
   enabled: false
-  # Number of simulated devices. They remain registered as `load-0`, `load-1`, …
-  devices: 100
-  # Messages per second of all devices together
-  messagesPerSecond: 1000
-  # Duration in seconds. `helm install` and `helm upgrade` wait for the end of the test, and fail after 5 minutes unless
-  # you set a longer `--timeout`
-  seconds: 60
+  # Names of scenarios, such as `c2d methods`, or the text of a scenario file (`--set-file`). Empty: 1,000 messages per
+  # second for a minute, with consumers
+  scenario: ""
+  # Options of `ironhub-loadtest run`, such as `--devices=5000` or `--threshold=p99<50ms`. The devices remain registered
+  options: []
+  # Number of pods that generate the load. Each can open 55,000 connections
+  agents: 1
+  # Number of threads of each agent
+  threads: 1
+  # Requests and limits of each agent, and of the coordinator
+  resources: {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "2Gi"}}
+  # Labels of the Kubernetes nodes for the agents. Empty: those of the hub
+  nodeSelector: {}
+  # Name of an existing policy with the permission GatewayConnect, for the protocol `gateway`
+  gatewayPolicy: ""
 # Rules for the distribution of the nodes. Empty: one per host, and spread over zones if possible
 topologySpreadConstraints: []
 # Affinity of the pods. Jobs and tests use only its `nodeAffinity`

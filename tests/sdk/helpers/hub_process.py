@@ -16,6 +16,8 @@ class HubProcess:
     hostname = "localhost"
     address = "127.0.0.1"
     prefix = ()
+    # Another program than the one under test.
+    program = None
 
     def __init__(self, data, log, *flags, env=None):
         self.data = Path(data)
@@ -44,7 +46,7 @@ class HubProcess:
             self.process = subprocess.Popen(
                 [
                     *self.prefix,
-                    os.environ["IRONHUB_BIN"],
+                    self.program or os.environ["IRONHUB_BIN"],
                     "serve",
                     "--data-dir",
                     self.data,

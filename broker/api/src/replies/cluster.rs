@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Resources;
+use ironhub_domain::partition::{DoublingPhase, UnreadPartitions};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 /// `GET /cluster`. The lists are empty on a node that has not joined a hub yet.
@@ -13,8 +15,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterStatus<N = NodeStatus> {
     pub hub: Readiness,
-    /// The lowest [`COMMANDS_VERSION`](crate::commands::COMMANDS_VERSION) of all nodes.
-    pub lowest_version: u32,
+    /// The programs of the nodes may be newer.
+    pub version: ClusterVersion,
     pub nodes: Vec<N>,
     /// The system partition comes first.
     pub partitions: Vec<PartitionStatus>,
@@ -22,8 +24,33 @@ pub struct ClusterStatus<N = NodeStatus> {
     #[serde(deserialize_with = "Option::deserialize")]
     pub removed: Option<NodeId>,
     pub moves: Moves,
+    #[serde(deserialize_with = "Option::deserialize")]
+    pub doubling: Option<DoublingStatus>,
     /// Weaknesses of a hub that works, each with advice.
     pub warnings: Vec<String>,
+}
+
+/// `POST /cluster/finalize`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Finalization {
+    pub version: ClusterVersion,
+    /// Equals `version` if no upgrade was open.
+    pub previous: ClusterVersion,
+}
+
+/// A doubling of the partitions that has not ended.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DoublingStatus {
+    /// The number of device partitions afterwards.
+    pub to: u32,
+    /// The number of partitions that were split, at most half of `to`.
+    pub split: u32,
+    pub phase: DoublingPhase,
+    pub started: UnixMs,
+    /// The consumer groups for which it waits.
+    pub unread: Vec<UnreadPartitions>,
+    /// The present step as a text, with the reason if it makes no progress.
+    pub step: String,
 }
 
 /// The replicas that have yet to move. Empty while the system partition has no leader.
@@ -230,6 +257,8 @@ pub struct PartitionStatus {
     pub wanted: BTreeSet<NodeId>,
     /// The estimated size of a replica.
     pub bytes: u64,
+    /// As its leader has reported.
+    pub devices: u64,
     /// The replicas that lag or do not answer.
     pub behind: BTreeSet<NodeId>,
     /// A running node has yet to confirm the last change of the replicas.
@@ -241,6 +270,12 @@ pub struct PartitionStatus {
 }
 
 impl ClusterStatus {
+    /// The version of the newest program, if the hub does not work with it yet.
+    pub fn find_upgrade(&self) -> Option<ClusterVersion> {
+        let programs = self.nodes.iter().filter_map(|node| node.version.as_ref()?.parse().ok());
+        programs.max().filter(|newest| *newest > self.version)
+    }
+
     pub fn is_ready(&self) -> bool {
         self.hub == Readiness::Ready
     }
@@ -362,10 +397,11 @@ impl ClusterStatus {
         ClusterStatus {
             nodes: nodes.collect(),
             hub: self.hub,
-            lowest_version: self.lowest_version,
+            version: self.version,
             partitions: self.partitions,
             removed: self.removed,
             moves: self.moves,
+            doubling: self.doubling,
             warnings: self.warnings,
         }
     }

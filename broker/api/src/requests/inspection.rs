@@ -108,8 +108,8 @@ request! {
         Read at |request| Place::Partition(request.partition);
 
     /// Returns a message with the results of its routes and deliveries, or `None` if the hub does not have it.
-    177 TraceMessage { 1 device: DeviceId, 2 key: MessageKey } -> Option<Json<MessageTrace>>,
-        Read at |request| Place::Device(&request.device);
+    177 TraceMessage { 1 device: DeviceId, 2 key: MessageKey, 3 partition: PartitionId } -> Option<Json<MessageTrace>>,
+        Read at |request| Place::Partition(request.partition);
 
     /// Returns the cloud-to-device messages in the queue of a device, without locking them.
     178 ListC2d { 1 device: DeviceId } -> Json<C2dQueue>,

@@ -14,6 +14,7 @@ pub mod provisioning;
 pub mod reads;
 pub mod receivers;
 pub mod registry;
+pub mod splits;
 pub mod steps;
 pub mod tasks;
 pub mod twins;

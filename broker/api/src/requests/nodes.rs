@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 
 use crate::Place;
@@ -94,6 +94,10 @@ request! {
     /// Begins to close this number of connections of devices, instead of those that the node was still to close. Returns the number
     /// that it can close.
     165 CloseConnections { 1 node: NodeId, 2 count: usize, 3 per_second: u32 } -> usize,
+        Repeatable at |request| Place::Node(request.node);
+
+    /// Lets the sessions of a device attach to their new leader before the idle ones.
+    166 PrioritizeSessions { 1 node: NodeId, 2 device: DeviceId } -> (),
         Repeatable at |request| Place::Node(request.node);
 
     /// Executes an operation of the REST API that needs the files or the memory of the system partition's leader.

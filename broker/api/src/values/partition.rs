@@ -2,11 +2,19 @@
 
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
-use ironhub_domain::partition::{EventLog, Gap, Gaps, HubInfo, Stream, TrimMark};
+use ironhub_domain::partition::{
+    Doubling, DoublingPhase, EventLog, Gap, Gaps, HubInfo, PartitionLayout, Split, Stream,
+    TrimMark, UnreadPartitions,
+};
 
 use crate::wire::{Inline, Malformed};
 
 message!(HubInfo { 1 name, 2 entity, 3 partitions, 4 created });
+message!(PartitionLayout { 1 first, 2 active, 3 first_terms, 4 doubling });
+message!(Doubling { 1 phase, 2 started, 3 is_forced, 4 unread, 5 failure });
+names!(DoublingPhase { 1 Creating, 2 Waiting, 3 Splitting });
+message!(UnreadPartitions { 1 endpoint, 2 consumer_group, 3 partitions });
+message!(Split { 1 parent, 2 modulus });
 
 through!(PartitionId, u32, |partition| partition.group().0, |group| Ok(GroupId(group).partition()));
 through!(NodeId, u64, |node| node.0, |number| Ok(NodeId(number)));

@@ -8,6 +8,7 @@ use indicatif::{HumanBytes, HumanDuration, ProgressBar};
 use ironhub_api::replies::cluster::{ClusterStatus, MoveState, MoveStatus, Removal};
 use ironhub_client::retry;
 use ironhub_domain::ids::NodeId;
+use ironhub_domain::version::ClusterVersion;
 
 use super::{NodeIdArgs, SourceArgs, status};
 use crate::duration::parse_seconds;
@@ -55,6 +56,9 @@ pub struct ResizeArgs {
     /// A host name that always resolves, so that a failure of DNS does not look like missing nodes
     #[arg(long, value_name = "HOST", requires = "next_hosts")]
     pub known_host: Option<String>,
+    /// Fail if this program is too old to be a node of the hub, as in a rollback after `cluster finalize`
+    #[arg(long)]
+    pub check_version: bool,
     #[command(flatten)]
     pub source: SourceArgs,
 }
@@ -90,14 +94,20 @@ pub(super) async fn resize(args: &ResizeArgs) -> Result<(), CommandError> {
     let begin = async {
         args.source.check_same_hub().await?;
         let rest = args.source.connection.rest()?;
-        Ok::<_, CommandError>(retry(async || rest.resize(args.last, args.force).await).await?)
+        if args.check_version
+            && let Err(reason) =
+                retry(async || rest.cluster_version().await).await?.admit(ClusterVersion::OWN)
+        {
+            return Ok(Err(reason));
+        }
+        Ok::<_, CommandError>(Ok(retry(async || rest.resize(args.last, args.force).await).await?))
     };
     let Removal { leaving, returning } = match begin.await {
         Err(error) if !is_refusal(&error) && has_no_further_hosts(args).await => {
             eprintln!("the hub does not answer ({error}), but no node above {} exists", args.last);
             return Ok(());
         }
-        removal => removal?,
+        removal => removal?.map_err(CommandError::Refused)?,
     };
     if !returning.is_empty() {
         eprintln!("the removed node {} may join again", join_ids(&returning, ", "));

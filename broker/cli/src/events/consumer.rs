@@ -3,6 +3,7 @@
 //! One AMQP session is for requests. The others have up to [`LINKS_PER_SESSION`] receivers each.
 
 use std::collections::{HashMap, VecDeque};
+use std::time::Duration;
 
 use ironhub_client::amqp::{Client, Delivery, Event, refusal};
 use ironhub_client::sas::TOKEN_TIME;
@@ -31,6 +32,9 @@ const CREDIT: u32 = 500;
 const CBS: [u32; 2] = [0, 1];
 const MANAGEMENT: [u32; 2] = [2, 3];
 
+/// Interval between checks for new partitions.
+const DISCOVER_EVERY: Duration = Duration::from_secs(5);
+
 /// Receives events from one or more partitions.
 pub(crate) struct Consumer {
     client: Client,
@@ -40,6 +44,9 @@ pub(crate) struct Consumer {
     /// Events that [`Consumer::next`] has not returned yet.
     ready: VecDeque<ReceivedEvent>,
     renew: Instant,
+    group: String,
+    /// The next request for the number of partitions, if it reads all of them.
+    discover: Option<Instant>,
 }
 
 impl Consumer {
@@ -52,13 +59,13 @@ impl Consumer {
         group: &str,
         from: StartAt,
     ) -> Result<Self, CommandError> {
-        let mut consumer = Self::connect(hub, endpoint).await?;
+        let mut consumer = Self::connect(hub, endpoint, group).await?;
         let partitions = match partition {
             Some(one) => vec![one],
             None => PartitionId::devices(consumer.partition_count().await?).collect(),
         };
         for partition in partitions {
-            consumer.receive(partition, group, &from.selector()).await?;
+            consumer.receive(partition, &from.selector()).await?;
         }
         while !consumer.client.is_attached() {
             let event = consumer.client.process_response().await?;
@@ -72,7 +79,11 @@ impl Consumer {
     }
 
     /// Connects and authenticates.
-    async fn connect(hub: &HubConnection, endpoint: Option<&str>) -> Result<Self, CommandError> {
+    async fn connect(
+        hub: &HubConnection,
+        endpoint: Option<&str>,
+        group: &str,
+    ) -> Result<Self, CommandError> {
         hub.rest().check_hub_id().await?;
         let stream = Box::new(tls::connect(&hub.amqps, &hub.trust, &[]).await?);
         let mut account = select_account(hub);
@@ -87,6 +98,8 @@ impl Consumer {
             partitions: HashMap::new(),
             ready: VecDeque::new(),
             renew: Instant::now(),
+            group: group.to_owned(),
+            discover: None,
         };
         consumer.attach_pair("$cbs", CBS).await?;
         consumer.put_token().await?;
@@ -97,6 +110,13 @@ impl Consumer {
     /// Requests the number of partitions.
     async fn partition_count(&mut self) -> Result<u32, CommandError> {
         self.attach_pair("$management", MANAGEMENT).await?;
+        self.request_count().await?;
+        let response = self.read_response(MANAGEMENT[1]).await?;
+        self.read_count(&response)
+    }
+
+    async fn request_count(&mut self) -> Result<(), CommandError> {
+        self.discover = Some(Instant::now() + DISCOVER_EVERY);
         let request = MessageBuilder::default()
             .application_properties(|keys| {
                 keys.text("operation").text("READ").text("type").text("com.microsoft:eventhub");
@@ -105,8 +125,11 @@ impl Consumer {
             .value(&Value::Null)
             .finish();
         self.client.send(REQUESTS, MANAGEMENT[0], request, true).await?;
-        let response = self.read_response(MANAGEMENT[1]).await?;
-        check_status(&response, "refused to return its partitions")?;
+        Ok(())
+    }
+
+    fn read_count(&self, response: &Message) -> Result<u32, CommandError> {
+        check_status(response, "refused to return its partitions")?;
         let count = match response.body().value() {
             Ok(Value::Map(map)) => map.get("partition_count").and_then(Value::as_integer),
             _ => None,
@@ -119,7 +142,6 @@ impl Consumer {
     async fn receive(
         &mut self,
         partition: PartitionId,
-        group: &str,
         selector: &str,
     ) -> Result<(), CommandError> {
         let at = self.partitions.len() as u32;
@@ -129,7 +151,7 @@ impl Consumer {
             self.client.begin(channel).await?;
         }
         self.partitions.insert((channel, handle), partition);
-        let entity = &self.account.entity_path;
+        let (entity, group) = (&self.account.entity_path, &self.group);
         let address = format!("{entity}/ConsumerGroups/{group}/Partitions/{partition}");
         self.attach(channel, attach_at(handle, &address, selector)).await
     }
@@ -143,6 +165,7 @@ impl Consumer {
             tokio::select! {
                 outcome = self.client.wait() => outcome?,
                 () = sleep_until(self.renew) => self.put_token().await?,
+                () = sleep_until(self.discover.unwrap_or(self.renew)), if self.discover.is_some() => self.request_count().await?,
             }
             let event = self.client.process().await?;
             self.on_event(event).await?;
@@ -166,6 +189,15 @@ impl Consumer {
             Some(&partition) => {
                 let event = ReceivedEvent::read(partition, &message);
                 self.ready.push_back(event.map_err(|error| self.client.bad_reply(error))?);
+                Ok(())
+            }
+            None if delivery.handle == MANAGEMENT[1] => {
+                // After an error, the next request finds them. All events of a new partition are newer than this consumer.
+                for partition in PartitionId::devices(self.read_count(&message).unwrap_or(0))
+                    .skip(self.partitions.len())
+                {
+                    self.receive(partition, &StartAt::Earliest.selector()).await?;
+                }
                 Ok(())
             }
             None => check_status(&message, "refused to renew the token"),

@@ -6,6 +6,7 @@ import { openForm } from "../parts/dialog.js";
 import { capital, clock, command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { announce, app } from "../parts/state.js";
+import { doublingButton, doublingView, finalizeButton } from "./growth.js";
 import { movesView, rebalanceButton, removalButton } from "./moves.js";
 import { describeEvent, nodesView } from "./nodes.js";
 import { outage } from "./outage.js";
@@ -45,6 +46,8 @@ function statusView(status) {
     head(
       title,
       text,
+      finalizeButton(cluster),
+      doublingButton(cluster),
       hasOthers && rebalanceButton(),
       hasOthers &&
         button("Compare replicas…", () => compare(cluster), { role: "owner", command: "ironhub cluster verify" }),
@@ -52,6 +55,7 @@ function statusView(status) {
     problemsView(status),
     nodesView(cluster, events),
     movesView(cluster),
+    doublingView(cluster),
     h(
       "div.split",
       section("If a node stops now", null, table("Effects", ["Node", "Effect", "~Action"], rows)),

@@ -76,6 +76,28 @@ pub(super) const CHECKS: &[Check] = &[
         )
     })
     .after(30),
+    check("TooFewPartitions", "Run `ironhub partition double`.", |window| {
+        above(window, "ironhub_cluster_doubling_due", 0.0, "The hub has outgrown its partitions")
+    })
+    .after(600),
+    check("DoublingSlow", "`ironhub cluster status` shows why it waits.", |window| {
+        above(
+            window,
+            "ironhub_cluster_splits_remaining",
+            0.0,
+            "Partitions that have yet to be split: {}",
+        )
+    })
+    .after(1800),
+    check("UpgradeNotFinalized", "Run `ironhub cluster finalize`, or roll back.", |window| {
+        above(
+            window,
+            "ironhub_cluster_upgrade_open",
+            0.0,
+            "The hub does not use the version of its programs",
+        )
+    })
+    .after(86_400),
     check("ReplicaBehind", "Do not stop another node until it has caught up.", |window| {
         above(window, "ironhub_raft_lag_entries", 10_000.0, "A node is {} log entries behind")
     })

@@ -12,6 +12,9 @@ const CAUSES: &[(&str, &str)] = &[
     ("NoLeader", "ironhub_partitions_leaderless 1"),
     ("MovesBlocked", r#"ironhub_cluster_moves{state="blocked"} 1"#),
     ("NoSpareRoom", "ironhub_cluster_spare_room_missing 1"),
+    ("TooFewPartitions", "ironhub_cluster_doubling_due 1"),
+    ("DoublingSlow", "ironhub_cluster_splits_remaining 1"),
+    ("UpgradeNotFinalized", "ironhub_cluster_upgrade_open 1"),
     ("ReplicaBehind", "ironhub_raft_lag_entries 10001"),
     ("ReplicaFailed", "ironhub_partitions_failed 1"),
     ("ReplicasDiffer", "ironhub_partitions_differing_total N"),
@@ -63,7 +66,8 @@ fn each_cause_gives_exactly_its_problem() {
     let documented = include_str!("../../../../docs/reference/metrics.md");
     for (name, metrics) in CAUSES {
         let mut monitor = Monitor::default();
-        observe(&mut monitor, metrics, 0..120);
+        let delay = CHECKS.iter().find(|check| check.name == *name).unwrap().delay_seconds;
+        observe(&mut monitor, metrics, 0..120.max(delay + 20));
         assert_eq!(names(&monitor), [*name]);
         for metric in metrics.lines().filter_map(|line| line.split([' ', '{']).next()) {
             let metric = metric.trim_end_matches("_sum").trim_end_matches("_count");

@@ -11,7 +11,7 @@ pub struct HubInfo {
     pub name: String,
     /// The name of the Event Hubs-compatible endpoint.
     pub entity: String,
-    /// The number of device partitions.
+    /// The first number of device partitions. [`PartitionLayout`](super::PartitionLayout) has the current one.
     pub partitions: u32,
     pub created: UnixMs,
 }

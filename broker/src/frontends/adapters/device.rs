@@ -38,7 +38,7 @@ const BUSY_TIME_MAX: Duration = Duration::from_secs(20);
 /// Time for which a detached device waits for the results of its last requests. Longer than an election.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A request and its share of the memory limits.
+/// A request and its share of the memory limits. It is boxed, because each channel allocates room for 32.
 pub(super) struct Queued {
     pub(super) id: u64,
     pub(super) request: DeviceRequest,
@@ -62,11 +62,11 @@ pub(super) struct Device {
     outbox: Outbox,
     session: DeviceSession,
     inbox: Arc<Inbox>,
-    requests: mpsc::Receiver<Queued>,
+    requests: mpsc::Receiver<Box<Queued>>,
     /// Was received with telemetry, and follows it.
-    next: Option<Queued>,
+    next: Option<Box<Queued>>,
     pending: FuturesUnordered<LocalBoxFuture<'static, Answered>>,
-    held: Option<Held>,
+    held: Option<Box<Held>>,
     c2d: C2dWindow,
     expires: Instant,
     detached_by: Option<u64>,
@@ -82,7 +82,7 @@ impl Device {
         context: Arc<AdapterContext>,
         outbox: Outbox,
         (session, inbox): (DeviceSession, Arc<Inbox>),
-        requests: mpsc::Receiver<Queued>,
+        requests: mpsc::Receiver<Box<Queued>>,
         expires: bool,
     ) -> Self {
         let expiry = session.info().token_expires.filter(|_| expires);
@@ -104,8 +104,12 @@ impl Device {
     }
 
     /// Serves the device until the adapter or the hub detaches it.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(mut self: Box<Self>) {
         let ended = self.serve().await;
+        Box::pin(self.end(ended)).await;
+    }
+
+    async fn end(self, ended: Ended) {
         let cause = match (self.inbox.close_reason(), ended, self.detached_by) {
             (Some(reason), ..) => close_cause(reason),
             (None, Some(_), _) => Cause::TokenExpired,
@@ -138,7 +142,8 @@ impl Device {
             let waiting = std::iter::from_fn(|| requests.try_recv().ok());
             let mut refused: Vec<u64> =
                 held.into_iter().flat_map(|held| held.replies).map(|(id, _)| id).collect();
-            for Queued { id, request, .. } in next.into_iter().chain(waiting) {
+            for Queued { id, request, .. } in next.into_iter().chain(waiting).map(|queued| *queued)
+            {
                 match request {
                     DeviceRequest::Detach => detached_by = Some(id),
                     _ => refused.push(id),
@@ -169,7 +174,7 @@ impl Device {
             tokio::select! {
                 biased;
                 next = self.inbox.next(finishing.is_some()) => match next {
-                    FromHub::Push(push) => self.push(push).await,
+                    FromHub::Push(push) => Box::pin(self.push(push)).await,
                     FromHub::Finish(reason) => {
                         finishing = Some(operation::detach_reason(reason));
                         self.requests.close();
@@ -177,10 +182,10 @@ impl Device {
                     FromHub::Closed(reason) => return Some(operation::detach_reason(reason)),
                 },
                 Some((event, replies, answer)) = self.pending.next(), if !self.pending.is_empty() => {
-                    self.on_answer(event, replies, answer).await;
+                    Box::pin(self.on_answer(event, replies, answer)).await;
                 }
                 queued = receive(&mut self.next, &mut self.requests), if takes => match queued {
-                    Some(queued) => self.take(queued).await,
+                    Some(queued) => Box::pin(self.take(*queued)).await,
                     None => return finishing,
                 },
                 () = sleep_until(retry_at.min(lock_ends).min(self.expires)) => {
@@ -190,7 +195,7 @@ impl Device {
                     self.add_c2d_credit();
                     let now = Instant::now();
                     if let Some(held) = self.held.take_if(|held| held.backoff.retry_at() <= now) {
-                        self.call(held.call, held.replies, Some(held.backoff)).await;
+                        Box::pin(self.call(held.call, held.replies, Some(held.backoff))).await;
                     }
                 }
             }
@@ -224,7 +229,8 @@ impl Device {
     fn combine(&mut self, messages: &mut Vec<D2cMessage>, replies: &mut Replies) {
         let mut bytes = body_bytes(messages);
         while self.next.is_none()
-            && let Ok(Queued { id, request, weight }) = self.requests.try_recv()
+            && let Ok(Queued { id, request, weight }) =
+                self.requests.try_recv().map(|queued| *queued)
         {
             match request {
                 DeviceRequest::Call(Call::Telemetry(more))
@@ -234,7 +240,7 @@ impl Device {
                     messages.extend(more);
                     replies.push((id, weight));
                 }
-                request => self.next = Some(Queued { id, request, weight }),
+                request => self.next = Some(Box::new(Queued { id, request, weight })),
             }
         }
     }
@@ -251,7 +257,7 @@ impl Device {
         if let (Refusal::Hub(HubError::Busy), Some(call)) = (&refusal, call)
             && let Some(backoff) = Backoff::next(backoff, Instant::now(), BUSY_TIME_MAX)
         {
-            self.held = Some(Held { replies, call, backoff });
+            self.held = Some(Box::new(Held { replies, call, backoff }));
         } else {
             respond(&self.name, &self.outbox, event, replies, Err(refusal)).await;
         }
@@ -378,9 +384,9 @@ impl Device {
 
 /// Returns the next request. Cancel safe.
 async fn receive(
-    next: &mut Option<Queued>,
-    requests: &mut mpsc::Receiver<Queued>,
-) -> Option<Queued> {
+    next: &mut Option<Box<Queued>>,
+    requests: &mut mpsc::Receiver<Box<Queued>>,
+) -> Option<Box<Queued>> {
     match next.take() {
         Some(queued) => Some(queued),
         None => requests.recv().await,

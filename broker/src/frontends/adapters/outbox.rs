@@ -104,7 +104,7 @@ impl Outbox {
         // If the adapter is gone, its events are discarded.
         if let Err(TrySendError::Full(event)) = self.events.try_send(outgoing)
             && !self.stall.began.get()
-            && timeout(STALL_TIME_MAX, self.events.send(event)).await.is_err()
+            && Box::pin(timeout(STALL_TIME_MAX, self.events.send(event))).await.is_err()
         {
             self.stall.began.set(true);
             self.stall.noticed.notify_one();

@@ -39,7 +39,7 @@ pub(super) async fn respond(
 }
 
 /// Refuses all requests of a device that could not be attached.
-pub(super) async fn refuse(name: &str, outbox: &Outbox, mut requests: mpsc::Receiver<Queued>) {
+pub(super) async fn refuse(name: &str, outbox: &Outbox, mut requests: mpsc::Receiver<Box<Queued>>) {
     requests.close();
     while let Some(queued) = requests.recv().await {
         let refusal = Refusal::NotAttached(name.to_owned());

@@ -62,7 +62,7 @@ pub(super) struct AdapterStream {
 }
 
 struct Attached {
-    requests: mpsc::Sender<Queued>,
+    requests: mpsc::Sender<Box<Queued>>,
     load: Rc<DeviceLoad>,
 }
 
@@ -261,13 +261,14 @@ impl AdapterStream {
         let outbox = self.outbox.clone();
         let logins = self.logins.clone();
         let held = self.connection.hold(DEVICE_BYTES);
-        self.tasks.spawn_local(async move {
-            let _held = held;
+        let task_name = name.clone();
+        // A task keeps the memory of its largest state, so all but the waiting is boxed.
+        let log_in = Box::pin(async move {
             let expires = presented.as_ref().is_some_and(|(_, expires)| *expires);
             // A login that its adapter has given up must not close the next session of the device.
             let opened = tokio::select! {
                 biased;
-                () = outbox.wait_for_close() => return name,
+                () = outbox.wait_for_close() => return None,
                 opened = async {
                     // The semaphore is never closed.
                     let _turn = logins.acquire().await;
@@ -282,16 +283,22 @@ impl AdapterStream {
                     };
                     let attached = response::Result::Attached(attached);
                     outbox.respond(&name, id, Ok(Some(attached))).await;
-                    let device =
-                        Device::new(name.clone(), context, outbox, opened, received, expires);
-                    device.run().await;
+                    Some(Box::new(Device::new(name, context, outbox, opened, received, expires)))
                 }
                 Err(error) => {
                     outbox.respond_without_record(&name, id, Err(error.into())).await;
                     replies::refuse(&name, &outbox, received).await;
+                    None
                 }
             }
-            name
+        });
+        self.tasks.spawn_local(async move {
+            let _held = held;
+            let device = log_in.await;
+            if let Some(device) = device {
+                device.run().await;
+            }
+            task_name
         });
         Ok(())
     }
@@ -316,7 +323,7 @@ impl AdapterStream {
             }
             operation => DeviceRequest::read(operation)?,
         };
-        let sent = attached.requests.try_send(Queued { id, request, weight });
+        let sent = attached.requests.try_send(Box::new(Queued { id, request, weight }));
         if is_detach {
             self.devices.remove(device);
         }

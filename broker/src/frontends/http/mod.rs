@@ -18,6 +18,7 @@ mod handle;
 pub mod health;
 mod held_body;
 mod idle;
+mod list_position;
 mod listener;
 mod openapi;
 mod operation;

@@ -21,6 +21,10 @@ use crate::leader::event_source::Receivers;
 /// Maximum number of active devices of a partition; the next one gets "busy". Connections and requests of a node need
 /// far fewer, because idle actors leave memory.
 const ACTIVE_MAX: usize = 1 << 20;
+/// Actors that are woken together to review their sessions. Requests of other devices wait behind them.
+const REVIEWS_AT_ONCE: usize = 256;
+/// Longest wait for them. One that waits for a commit must not delay a revocation.
+const REVIEW_TIME: Duration = Duration::from_millis(50);
 
 /// The active devices of a partition.
 pub(crate) struct Directory {
@@ -204,8 +208,11 @@ impl Directory {
     /// Closes the sessions that depend on a removed policy key or certificate authority. This includes devices that are
     /// connecting, because a device is active before its credentials are verified.
     pub(crate) async fn review_sessions(&self) {
-        for handle in self.all() {
+        for (number, handle) in (1_usize..).zip(self.all()) {
             handle.review_sessions().await;
+            if number.is_multiple_of(REVIEWS_AT_ONCE) {
+                let _ = tokio::time::timeout(REVIEW_TIME, handle.execute(|_, _| Ok(()))).await;
+            }
         }
     }
 

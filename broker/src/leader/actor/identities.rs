@@ -193,3 +193,10 @@ impl Identities {
         self.context.facts().gateways.note(GatewayChange { device: self.device_id.clone(), scope });
     }
 }
+
+/// Logs a failed read, unless the actor has only outlived the split of its partition.
+pub(super) fn report_unreadable(record: &str, error: &HubError) {
+    if !matches!(error, HubError::NoLeader { .. }) {
+        tracing::error!(%error, "failed to read {record}");
+    }
+}

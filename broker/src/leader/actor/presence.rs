@@ -16,7 +16,7 @@ use ironhub_domain::time::{HubTime, UnixMs};
 use tokio::sync::oneshot;
 
 use super::events::connection_event;
-use super::identities::Identities;
+use super::identities::{Identities, report_unreadable};
 use super::per_identity::PerIdentity;
 use super::reply::Reply;
 use crate::clock::now;
@@ -217,7 +217,7 @@ impl Presence {
         // A connect or disconnect may have stored the last activity.
         let unsaved = presence.unsaved.take()?;
         let record = load_record(identities, module)
-            .inspect_err(|error| tracing::error!(%error, "failed to read a presence record"))
+            .inspect_err(|error| report_unreadable("a presence record", error))
             .ok()
             .filter(|record| record.last_activity < last_activity)?;
         let record = PresenceRecord { last_activity, ..record };
@@ -286,7 +286,7 @@ impl IdentityPresence {
         let record = match load_record(identities, module) {
             Ok(record) => record,
             Err(error) => {
-                tracing::error!(%error, "failed to read a presence record");
+                report_unreadable("a presence record", &error);
                 return (Self::default(), None);
             }
         };
@@ -348,11 +348,18 @@ fn store(
     reply: Option<Reply<()>>,
 ) -> StoredSignal {
     let context = identities.context();
+    // After a move of the leader, all its sessions end here.
+    if reply.is_none() && !context.partition().has_lead() {
+        return oneshot::channel().1;
+    }
     let identity = identities.id(module);
     let device = identities.device_id().clone();
+    // Nobody waits for the last activity, which a quiet device stores after each message.
+    let urgency =
+        if presence.connected && reply.is_none() { Urgency::MayWait } else { Urgency::Urgent };
     let update = context.encode(&Command::UpdatePresence { identity, presence }, event);
     let (applied, stored) = oneshot::channel();
-    context.propose_encoded(update, move |outcome| {
+    context.propose_with(urgency, update, move |outcome| {
         drop(unsaved);
         if let Some(reply) = reply {
             let _ = reply.send(outcome.as_ref().map(drop).map_err(Clone::clone));

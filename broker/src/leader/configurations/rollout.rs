@@ -61,7 +61,7 @@ impl Configurator<'_> {
             // A leader that does not know the configuration yet would find nothing to do.
             self.leader.spread_facts().await?;
             meters::set_rolling_out(true);
-            let done = self.roll_out(&document).await;
+            let done = self.leader.repeat_after_split(|| self.roll_out(&document)).await;
             meters::set_rolling_out(false);
             if done? {
                 tracing::info!(%id, "configuration rolled out");

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use arc_swap::ArcSwap;
 use ironhub_domain::auth::{Authority, PeerCertificate, PolicySet, Verdict};
+use ironhub_domain::partition::PartitionLayout;
 use ironhub_domain::time::UnixMs;
 
 use super::configurations::Configurations;
@@ -38,8 +39,8 @@ pub(crate) struct NodeCondition {
 pub(crate) struct NodeFacts {
     /// The fully qualified host name of the hub.
     pub(crate) hub_host: String,
-    /// The number of device partitions.
-    pub(crate) partitions: u32,
+    /// Replaced at each step of a doubling.
+    pub(crate) layout: ArcSwap<PartitionLayout>,
     pub(crate) settings: LiveSettings,
     /// The shared access policies. Replaced at each change.
     pub(crate) policies: ArcSwap<PolicySet>,
@@ -66,7 +67,7 @@ pub(crate) struct NodeFacts {
 impl NodeFacts {
     pub(crate) fn new(
         hub_host: String,
-        partitions: u32,
+        layout: PartitionLayout,
         policies: PolicySet,
         authorities: Vec<Authority>,
         verify_chain: ChainVerifier,
@@ -75,7 +76,7 @@ impl NodeFacts {
     ) -> Arc<Self> {
         Arc::new(Self {
             hub_host,
-            partitions,
+            layout: ArcSwap::from_pointee(layout),
             settings,
             policies: ArcSwap::from_pointee(policies),
             authorities: ArcSwap::from_pointee(authorities),

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ironhub_cluster::partition::Urgency;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
-use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::partition::{Command, Outcome, Split};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
 use tokio::sync::oneshot;
@@ -29,6 +30,8 @@ pub(crate) struct PartitionContext {
     budget: Arc<Budget>,
     recent_activity: Arc<RecentActivity>,
     resumes: Resumes,
+    /// The split that would outdate this context, if this node leads.
+    next_split: Option<Split>,
 }
 
 impl PartitionContext {
@@ -42,7 +45,17 @@ impl PartitionContext {
         let resumes = Resumes::new(awaits_sessions);
         let recent_activity = Arc::default();
         let budget = Budget::new(facts.condition.rounds.clone());
-        Arc::new(Self { partition, store, facts, budget, recent_activity, resumes })
+        let layout = facts.layout.load_full();
+        let next_split = layout
+            .splits_of(partition.id())
+            .find(|split| !layout.includes(*split))
+            .filter(|_| partition.has_lead());
+        Arc::new(Self { partition, next_split, store, facts, budget, recent_activity, resumes })
+    }
+
+    /// Whether devices have left the partition since the start of the term. Their actors live until their sessions have followed.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.next_split.is_some_and(|split| self.facts.layout.load().includes(split))
     }
 
     pub(crate) fn resumes(&self) -> &Resumes {
@@ -85,7 +98,9 @@ impl PartitionContext {
         &self,
         read: impl FnOnce(&dyn StateStore, PartitionId) -> Result<T, StorageError>,
     ) -> Result<T, HubError> {
-        read(&*self.store, self.partition.id()).map_err(hub_error)
+        let found = read(&*self.store, self.partition.id());
+        // Otherwise a device that has moved would seem deleted.
+        if self.is_outdated() { Err(self.partition.no_leader()) } else { found.map_err(hub_error) }
     }
 
     /// Loads a device identity from the applied records.
@@ -154,7 +169,18 @@ impl PartitionContext {
         command: Bytes,
         done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
     ) {
-        self.partition.propose(command, move |result| done(result.and_then(check_outcome)));
+        self.propose_with(Urgency::Urgent, command, done);
+    }
+
+    /// Like [`PartitionContext::propose_encoded`], for a command that may wait for others.
+    pub(crate) fn propose_with(
+        &self,
+        urgency: Urgency,
+        command: Bytes,
+        done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
+    ) {
+        self.partition
+            .propose_with(urgency, command, move |result| done(result.and_then(check_outcome)));
     }
 
     /// Like [`PartitionContext::propose`], but returns a future. The command is proposed before this function returns.

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 /// The progress of all nodes in one term.
 pub(crate) struct Resumes {
-    started: Instant,
+    started: Mutex<Instant>,
     nodes: Mutex<BTreeMap<NodeId, Progress>>,
     are_awaited: AtomicBool,
 }
@@ -26,7 +26,16 @@ struct Progress {
 impl Resumes {
     /// Sessions of a former leader `are_awaited` only if they can still exist.
     pub(super) fn new(are_awaited: bool) -> Self {
-        Self { started: Instant::now(), nodes: Mutex::default(), are_awaited: are_awaited.into() }
+        Self {
+            started: Instant::now().into(),
+            nodes: Mutex::default(),
+            are_awaited: are_awaited.into(),
+        }
+    }
+
+    /// Counts the time from now on, because a new partition has just got its devices.
+    pub(crate) fn restart(&self) {
+        *self.started.lock() = Instant::now();
     }
 
     pub(crate) fn note_session(&self, node: NodeId) {
@@ -48,14 +57,14 @@ impl Resumes {
         patience: Duration,
     ) -> bool {
         let progress = self.nodes.lock().get(&node).copied();
-        let last = progress.map(|progress| progress.at).max(since).unwrap_or(self.started);
+        let last = progress.map(|progress| progress.at).max(since).unwrap_or(*self.started.lock());
         progress.is_some_and(|progress| progress.complete_on >= Some(link))
             || last.elapsed() >= patience
     }
 
     /// The time since the start of the term.
     pub(crate) fn age(&self) -> Duration {
-        self.started.elapsed()
+        self.started.lock().elapsed()
     }
 
     pub(super) fn are_awaited(&self) -> bool {

@@ -135,7 +135,7 @@ impl Deliveries {
     }
 
     fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
-        let reader = self.state.open_reader(partition.id(), config.stream).ok()?;
+        let reader = self.state.open_reader(partition.id(), config.stream);
         let endpoint_log =
             EndpointLog::new(&self.state, &config.endpoint.name, partition.clone(), reader.clone());
         let cursor = endpoint_log.cursor.clone();

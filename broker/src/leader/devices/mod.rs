@@ -5,6 +5,7 @@ pub(super) mod sweep;
 
 use std::time::{Duration, Instant};
 
+use ironhub_api::requests::nodes::PrioritizeSessions;
 use ironhub_api::views::TwinView;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Delivery, LockToken, Settlement};
@@ -159,6 +160,7 @@ impl Devices<'_> {
         identity: &IdentityId,
         message: C2dMessage,
     ) -> Result<u64, HubError> {
+        self.request_sessions(&identity.device);
         let device = self.leader.existing_actor(&identity.device)?;
         let module = identity.module.clone();
         device.ask(|actor, reply, ctx| actor.enqueue_c2d(module, message, reply, ctx)).await
@@ -185,6 +187,7 @@ impl Devices<'_> {
         update: TwinUpdate,
         if_match: IfMatch,
     ) -> Result<TwinView, HubError> {
+        self.request_sessions(&identity.device);
         self.wait_for_session(identity).await?;
         let device = self.leader.existing_actor(&identity.device)?;
         let module = identity.module.clone();
@@ -193,6 +196,23 @@ impl Devices<'_> {
                 actor.update_twin(module, update, if_match, reply, ctx);
             })
             .await
+    }
+
+    /// Asks the nodes that are still attaching their sessions to continue with this device.
+    fn request_sessions(self, device: &DeviceId) {
+        let (context, links) = (self.leader.state.context(device), &self.leader.state.links);
+        if !context.awaits_sessions() {
+            return;
+        }
+        for node in links
+            .nodes()
+            .into_iter()
+            .filter(|node| !context.resumes().is_over(*node, 0, None, Duration::MAX))
+        {
+            let (leader, device) = (self.leader.clone(), device.clone());
+            // A node that hangs must not delay the request.
+            tokio::spawn(async move { leader.try_call(PrioritizeSessions { node, device }).await });
+        }
     }
 
     /// Gives a connected device a moment to attach to this leader, so that it gets each patch, and not only their result.
@@ -218,6 +238,7 @@ impl Devices<'_> {
         id: u64,
         repeated_after: Option<Duration>,
     ) -> Result<MethodAnswer, HubError> {
+        self.request_sessions(&identity.device);
         let first_attempt = repeated_after.and_then(|time| Instant::now().checked_sub(time));
         confirm_lead(self.leader.state.context(&identity.device).partition()).await?;
         let device = self.leader.existing_actor(&identity.device)?;

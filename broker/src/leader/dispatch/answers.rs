@@ -18,6 +18,7 @@ use ironhub_api::requests::provisioning::*;
 use ironhub_api::requests::reads::*;
 use ironhub_api::requests::receivers::*;
 use ironhub_api::requests::registry::*;
+use ironhub_api::requests::splits::*;
 use ironhub_api::requests::steps::*;
 use ironhub_api::requests::tasks::*;
 use ironhub_api::requests::twins::*;
@@ -105,7 +106,7 @@ answers! { leader:
     ChangeRegistry { items } => Ok(leader.registry().bulk(items).await);
     RegenerateKeys { request } => Ok(leader.registry().regenerate_keys(&request).await);
     RunQuery { policy, text, rows_max, continuation } => {
-        leader.queries().page(&policy, &text, rows_max, continuation.as_deref()).await
+        leader.repeat_after_split(|| leader.queries().page(&policy, &text, rows_max, continuation.as_deref())).await
     };
     CountRegistry {} => leader.queries().counts().await;
 
@@ -141,7 +142,7 @@ answers! { leader:
 
     WatchDevice { device, after, word } => leader.inspector().watch_device(&device, after, &word).await.map(Json);
     FindMessages { partition, search } => leader.inspector().find_messages(partition, search).await;
-    TraceMessage { device, key } => Ok(leader.inspector().trace_message(device, key).await?.map(Json));
+    TraceMessage { device, key, partition } => Ok(leader.inspector().trace_message(device, key, partition).await?.map(Json));
     ListC2d { device } => leader.inspector().list_c2d(device).await.map(Json);
     GetPositions { partition } => leader.inspector().positions(partition).await;
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
@@ -190,7 +191,7 @@ answers! { leader:
     DeleteJob { id } => leader.jobs().delete_job(&id).await;
     CountJob { id } => leader.jobs().job_statistics(&id).await;
     UpdateJobRows { job, action } => leader.jobs().update_job_rows(&job, action).await;
-    FindTargets { condition, from, max } => leader.queries().targets(&condition, from, max).await;
+    FindTargets { condition, from, max } => leader.repeat_after_split(|| leader.queries().targets(&condition, from.clone(), max)).await;
     AddTargets { job, job_type, identities } => leader.jobs().target_job(&job, job_type, identities).await;
     ListUnfinished { partition, job, after, max } => {
         leader.jobs().unfinished_targets(partition, job, after, max).await
@@ -318,10 +319,22 @@ answers! { leader:
     ListFiles { partition, shard } => leader.list_files(partition, shard).await;
     ReadFiles { partition, ids } => leader.read_files(partition, ids).await;
 
+    BeginDoubling { count, is_forced } => {
+        leader.system_records().change_layout(|layout| layout.begin_doubling(count, is_forced, clock::now())).await
+    };
+    AwaitSessions { partition } => {
+        leader.devices().wait_for_sessions(&*leader.state.directory_at(partition)?).await;
+        Ok(())
+    };
+    BeginSplit { split } => leader.splits().begin(split);
+    CopyRecords { child, copy } => leader.splits().store_copy(child, copy).await;
+    EndSplit { split, failure } => leader.system_records().end_split(split, failure).await;
+
     RenewFacts { node } => leader.grant_lease(node).await;
     LoadFacts { version } => leader.load_version(version).await;
     GetEndpointHealth { endpoint } => Ok(leader.state.health.measure(&endpoint).await);
     GetKeyUse { devices } => Ok(leader.services()?.describe_key_use(devices));
+    PrioritizeSessions { device } => leader.services().map(|services| services.prioritize_sessions(&device));
     CloseConnections { count, per_second } => Ok(leader.services()?.shed_connections(count, per_second));
     Administer { method, target, token } => {
         Ok(leader.services()?.administer(Administer { method, target, token }).await)
@@ -329,7 +342,7 @@ answers! { leader:
 
     AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;
     HoldReceiver { key, claim, admission } => leader.event_logs().hold_receiver(key, claim, admission).await;
-    GetEventLog { partition, stream } => Ok(leader.state.open_reader(partition, stream)?.bounds());
+    GetEventLog { partition, stream } => Ok(leader.state.open_reader(partition, stream).bounds());
     FindPosition { partition, stream, position } => {
         leader.event_logs().find_position(partition, stream, position).await
     };

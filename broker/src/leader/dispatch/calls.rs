@@ -9,6 +9,7 @@ use ironhub_api::{Effect, Place, Request, wire};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
 use ironhub_domain::method::{MethodAnswer, MethodCall};
+use ironhub_domain::partition::KeyHash;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::call_order::Turn;
@@ -50,7 +51,23 @@ impl Leader {
             }
             (Place::Hub, _) if self.system.is_some() => Box::pin(self.answer(request)).await,
             (_, None) => Box::pin(self.answer(request)).await,
-            (_, Some(partition)) => Box::pin(self.call_leader(partition, request)).await,
+            (_, Some(_)) => Box::pin(self.call_leader(request)).await,
+        }
+    }
+
+    /// Runs work that covers several partitions again if devices have moved between them. A parent answers again only when all nodes
+    /// know of its split, so the result of the last run has each device once.
+    pub(crate) async fn repeat_after_split<T, F: Future<Output = Result<T, HubError>>>(
+        &self,
+        work: impl Fn() -> F,
+    ) -> Result<T, HubError> {
+        loop {
+            let before = self.partition_count();
+            let result = work().await?;
+            self.wait_for_facts().await?;
+            if self.partition_count() == before {
+                return Ok(result);
+            }
         }
     }
 
@@ -65,9 +82,12 @@ impl Leader {
         let is_omitted = |id: &PartitionId| {
             Defect::AbsentPartitionOmitted.is_seeded() && !self.state.partition(*id).is_complete()
         };
-        let partitions = Vec::from_iter(self.device_partitions().filter(|id| !is_omitted(id)));
-        let calls = stream::iter(partitions).map(|partition| self.call(request(partition)));
-        calls.buffered(PARTITIONS_AT_ONCE).try_collect().await
+        self.repeat_after_split(|| {
+            let partitions = Vec::from_iter(self.device_partitions().filter(|id| !is_omitted(id)));
+            let calls = stream::iter(partitions).map(|partition| self.call(request(partition)));
+            calls.buffered(PARTITIONS_AT_ONCE).try_collect()
+        })
+        .await
     }
 
     /// Like [`Self::call`], but waits neither for an election nor for a leader that hangs. For callers that ask again later.
@@ -83,10 +103,13 @@ impl Leader {
 
     /// The partition whose leader answers at this place.
     fn find_partition(&self, place: Place<'_>) -> Result<Option<PartitionId>, HubError> {
-        let count = self.partition_count();
         Ok(match place {
             Place::Device(device) => Some(self.state.partition_of(device)),
-            Place::Partition(id @ PartitionId::Device(number)) if number < count => Some(id),
+            Place::Partition(id @ PartitionId::Device(number))
+                if number < self.state.layout().total() =>
+            {
+                Some(id)
+            }
             Place::Partition(id) => {
                 return Err(HubError::InvalidArgument(format!("no partition {id}")));
             }
@@ -104,25 +127,25 @@ impl Leader {
         }
     }
 
-    async fn call_leader<R: Request>(
-        &self,
-        partition: PartitionId,
-        request: R,
-    ) -> Result<R::Reply, HubError>
+    async fn call_leader<R: Request>(&self, request: R) -> Result<R::Reply, HubError>
     where
         Self: Answer<R>,
     {
-        let no_leader = HubError::NoLeader { partition };
         let is_change = matches!(R::EFFECT, Effect::Change | Effect::OrderedChange);
-        let may_move = self.state.links.has_others();
-        let order = &self.state.orders[partition.index()];
-        let turn = (may_move && R::EFFECT == Effect::OrderedChange).then(|| order.join());
+        let may_move = self.state.may_move();
+        let turn = match request.place() {
+            Place::Device(device) if may_move && R::EFFECT == Effect::OrderedChange => {
+                Some(self.state.orders.join(KeyHash::of(device.as_str())))
+            }
+            _ => None,
+        };
         let deadline = Instant::now() + LEADER_TIME;
         loop {
-            let target = self.find_leader(partition, R::KIND, deadline).await?;
+            let (partition, target) = self.find_leader(request.place(), R::KIND, deadline).await?;
+            let no_leader = HubError::NoLeader { partition };
             if let Some(turn) = &turn {
                 let changed = turn.wait();
-                if !turn.take(target.term) {
+                if !turn.take((partition, target.term)) {
                     timeout_at(deadline, changed).await.map_err(|_| no_leader.clone())?;
                     continue;
                 }
@@ -132,6 +155,10 @@ impl Leader {
                 // A change of the system partition may have several steps, of which the first has taken effect.
                 Attempt::Answered(Err(error))
                     if error == no_leader && (partition != PartitionId::System || !is_change) => {}
+                // The device has moved to a new partition in the meantime.
+                Attempt::Answered(Err(HubError::NoLeader { partition: new }))
+                    if new != partition
+                        && self.find_partition(request.place()) == Ok(Some(new)) => {}
                 Attempt::Answered(Err(HubError::ShuttingDown)) if may_move && !is_change => {}
                 Attempt::Answered(Err(HubError::ShuttingDown)) if target.link.is_some() => {
                     return Err(HubError::OutcomeUnknown);
@@ -145,29 +172,35 @@ impl Leader {
         }
     }
 
-    /// Waits until this node has the current facts and knows the leader of a partition.
+    /// Waits until this node has the current facts and knows the leader that answers at a place.
     pub(crate) async fn find_leader(
         &self,
-        partition: PartitionId,
+        place: Place<'_>,
         kind: u32,
         deadline: Instant,
-    ) -> Result<Target, HubError> {
-        let links = &self.state.links;
+    ) -> Result<(PartitionId, Target), HubError> {
+        let leaders = &self.state.links.leaders;
         let needs_facts = kind != RenewFacts::KIND;
-        if let Some(target) = links.leaders.get(partition)
-            && (!needs_facts || self.facts().condition.lease.is_valid())
-        {
-            return Ok(target);
-        }
-        let found = async {
-            if needs_facts {
-                self.wait_for_facts().await.ok()?;
+        loop {
+            let partition = self.find_partition(place)?.unwrap_or_default();
+            if let Some(target) = leaders.get(partition)
+                && (!needs_facts || self.has_facts())
+            {
+                return Ok((partition, target));
             }
-            let patience = if links.has_others() { LEADER_TIME } else { Duration::ZERO };
-            links.leaders.find(partition, patience).await
-        };
-        let found = timeout_at(deadline, found).await.ok().flatten();
-        found.ok_or(HubError::NoLeader { partition })
+            let changed = async {
+                if needs_facts {
+                    self.wait_for_facts().await.ok()?;
+                }
+                let patience = if self.state.may_move() { LEADER_TIME } else { Duration::ZERO };
+                tokio::select! {
+                    found = leaders.find(partition, patience) => found.map(drop),
+                    () = self.state.wait_for_layout(|_| self.find_partition(place) != Ok(Some(partition))) => Some(()),
+                }
+            };
+            let changed = timeout_at(deadline, Box::pin(changed)).await.ok().flatten();
+            changed.ok_or(HubError::NoLeader { partition })?;
+        }
     }
 
     /// Waits before the next attempt, after `target` has refused one. Returns `NoLeader` if there must be none.
@@ -178,7 +211,7 @@ impl Leader {
         deadline: Instant,
     ) -> Result<(), HubError> {
         let links = &self.state.links;
-        if !links.has_others() || Instant::now() >= deadline {
+        if !self.state.may_move() || Instant::now() >= deadline {
             return Err(HubError::NoLeader { partition });
         }
         let moved = links.leaders.wait_for(partition, |current| current != Some(target));
@@ -229,7 +262,8 @@ impl Leader {
         let id = match self.find_partition(request.place()) {
             Ok(Some(id)) => id,
             Ok(None) => return Some(self.answer(request).await),
-            Err(error) => return Some(Err(error)),
+            // The caller may know of a doubling before this node does.
+            Err(_) => return None,
         };
         let (leader, partition) = self.admit(id, terms, R::KIND != RenewFacts::KIND)?;
         let result = leader.answer(request).await;
@@ -256,7 +290,8 @@ impl Leader {
         // The scope of a term is there when the term is announced.
         let is_announced =
             state.links.leaders.get(id) == Some(Target { term: terms.leader, link: None });
-        let is_fenced = terms.system != 0 && terms.system < self.newest_system_term();
+        let is_fenced = terms.system != 0 && terms.system < self.newest_system_term()
+            || terms.leader < state.layout().first_term(id);
         let has_facts = !needs_facts || self.facts().condition.lease.is_valid();
         // Without other nodes, nobody can have taken over during a pause.
         let is_led =
@@ -288,7 +323,6 @@ impl Leader {
         identity: &IdentityId,
         call: MethodCall,
     ) -> Result<MethodAnswer, HubError> {
-        let partition = self.state.partition_of(&identity.device);
         let started = Instant::now();
         let MethodCall { connect_timeout, response_timeout, .. } = call;
         let id = rand::random();
@@ -296,10 +330,11 @@ impl Leader {
             DispatchMethod { identity: identity.clone(), call, id, repeated_after: None };
         let mut deadline = started + LEADER_TIME;
         let error = loop {
-            let target = match self.find_leader(partition, DispatchMethod::KIND, deadline).await {
-                Ok(target) => target,
-                Err(error) => break error,
-            };
+            let (partition, target) =
+                match self.find_leader(request.place(), DispatchMethod::KIND, deadline).await {
+                    Ok(found) => found,
+                    Err(error) => break error,
+                };
             let began = Instant::now();
             request.repeated_after = request.repeated_after.map(|_| began - started);
             let attempt = Box::pin(self.attempt(partition, &target, &request, HANDOVER_TIME));
@@ -337,8 +372,10 @@ impl Leader {
 
 /// Waits until a quorum has confirmed that this node leads. With a single node there is nothing to wait for.
 pub(in crate::leader) async fn confirm_lead(partition: &Partition) -> Result<(), HubError> {
-    let needs_quorum = partition.has_peers() && !Defect::ReadBarrierSkipped.is_seeded();
-    if needs_quorum { partition.read_barrier().await } else { Ok(()) }
+    if Defect::ReadBarrierSkipped.is_seeded() || !partition.has_peers() && partition.has_lead() {
+        return Ok(());
+    }
+    partition.read_barrier().await
 }
 
 /// Whether a former leader could return this error only because its records are old.

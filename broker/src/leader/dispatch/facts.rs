@@ -1,5 +1,5 @@
 //! Keeps the facts of the hub in force on every node: policies, certificate authorities, settings, routes, configurations,
-//! consumer groups, enrollment groups, linked hubs and keys.
+//! consumer groups, enrollment groups, linked hubs, keys and the layout of the partitions.
 //!
 //! Each node loads them from its replica of the system partition, and uses them only while it has a
 //! [lease](crate::leader::context::FactsLease) from the leader of that partition. Before the leader answers a change, every node has
@@ -16,7 +16,7 @@ use ironhub_api::wire;
 use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::calls::{LEADER_TIME, confirm_lead};
@@ -37,7 +37,8 @@ const GRANT_EVERY: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The documents that are facts.
-const KINDS: [DocumentKind; 7] = [
+const KINDS: [DocumentKind; 8] = [
+    DocumentKind::Layout,
     DocumentKind::Settings,
     DocumentKind::Routing,
     DocumentKind::Configuration,
@@ -57,6 +58,9 @@ pub(crate) trait NodeServices: Send + Sync + 'static {
 
     /// Begins to close connections of devices, and returns their number.
     fn shed_connections(&self, count: usize, per_second: u32) -> usize;
+
+    /// Lets the sessions of a device attach to their new leader before the idle ones.
+    fn prioritize_sessions(&self, device: &DeviceId);
 
     /// Executes an operation of the REST API.
     fn administer(&self, request: Administer) -> BoxFuture<'_, HttpResponse>;

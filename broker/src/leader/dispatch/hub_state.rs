@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use actix_rt::ArbiterHandle;
-use arc_swap::{ArcSwap, ArcSwapOption};
-use ironhub_cluster::placement::partition_of;
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
+
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, PartitionId};
-use ironhub_domain::partition::Stream;
+use ironhub_domain::partition::{KeyHash, PartitionLayout, PerPartition, Split, Stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::call_order::CallOrder;
+use super::call_order::CallOrders;
 use super::facts::{LoadedFacts, NodeServices};
 use crate::defects::Defect;
 use crate::leader::actor::Directory;
@@ -25,7 +25,7 @@ use crate::leader::query::QueryLimits;
 use crate::leader::system::SystemScope;
 use crate::links::{Links, Network};
 use crate::partition::reader::hub_error;
-use crate::partition::{EventReader, Partition, SystemChanges, Watermarks, records};
+use crate::partition::{EventReader, Partition, Partitions, SystemChanges, Watermarks, records};
 
 /// The state that exists once on each node: facts for all devices, links to the other nodes, and the *scope* of each partition that it
 /// leads. A scope is everything that belongs to one term: a [`Directory`] with its actors, or the [`SystemScope`].
@@ -33,15 +33,15 @@ pub struct HubState {
     facts: Arc<NodeFacts>,
     store: Arc<dyn StateStore>,
     pub(in crate::leader) watermarks: Watermarks,
-    /// The system partition, and then all device partitions.
-    partitions: Vec<Partition>,
+    partitions: Partitions,
     /// One for each device partition. It has no actors while another node leads.
-    directories: Vec<ArcSwap<Directory>>,
+    directories: PerPartition<ArcSwap<Directory>>,
     pub(in crate::leader) system: ArcSwapOption<SystemScope>,
     workers: Vec<ArbiterHandle>,
     pub(crate) links: Arc<Links>,
-    /// One for each partition.
-    pub(in crate::leader) orders: Vec<CallOrder>,
+    pub(in crate::leader) orders: CallOrders,
+    /// The split that this node attempts if it leads the parent in this term.
+    pub(in crate::leader) planned_split: Mutex<Option<(Split, u64)>>,
     pub(in crate::leader) query_limits: QueryLimits,
     /// Locked while the configurations are checked for a new term, so that a node scans one partition at a time.
     pub(in crate::leader) twin_review: tokio::sync::Mutex<()>,
@@ -65,19 +65,15 @@ impl HubState {
         facts: Arc<NodeFacts>,
         store: Arc<dyn StateStore>,
         watermarks: Watermarks,
-        partitions: Vec<Partition>,
+        partitions: Partitions,
         workers: Vec<ArbiterHandle>,
         network: Arc<dyn Network>,
     ) -> Arc<Self> {
-        let directories = partitions[1..].iter().map(|partition| {
-            let context =
-                PartitionContext::new(partition.in_term(None), store.clone(), facts.clone(), false);
-            ArcSwap::from_pointee(Directory::new(context, workers[0].clone()))
-        });
         Arc::new(Self {
-            directories: directories.collect(),
-            links: Links::new(network, facts.partitions),
-            orders: partitions.iter().map(|_| CallOrder::default()).collect(),
+            directories: PerPartition::default(),
+            links: Links::new(network),
+            orders: CallOrders::default(),
+            planned_split: Mutex::default(),
             system: ArcSwapOption::empty(),
             query_limits: QueryLimits::default(),
             twin_review: Default::default(),
@@ -108,16 +104,57 @@ impl HubState {
             PartitionId::Device(_) => {
                 // The sessions of this node survive the election of its own replica, too.
                 let awaits_sessions = term.is_some()
-                    && partition.has_peers()
+                    && (partition.has_peers() || self.layout().doubling.is_some())
                     && !Defect::DisconnectedAtMove.is_seeded();
                 let store = self.store.clone();
                 let context =
                     PartitionContext::new(partition, store, self.facts.clone(), awaits_sessions);
                 let directory = Directory::new(context, self.worker(id).clone());
-                self.directories[id.device_index()].store(Arc::new(directory));
+                self.slot(id).store(Arc::new(directory));
             }
         }
         self.links.leaders.announce(id, term, None);
+    }
+
+    fn slot(&self, id: PartitionId) -> &ArcSwap<Directory> {
+        self.directories.get_or_init(id, || {
+            let context = PartitionContext::new(
+                self.partition(id).in_term(None),
+                self.store.clone(),
+                self.facts.clone(),
+                false,
+            );
+            ArcSwap::from_pointee(Directory::new(context, self.worker(id).clone()))
+        })
+    }
+
+    /// Whether requests and sessions may have to wait for another leader. A single node needs that only for splits.
+    pub(crate) fn may_move(&self) -> bool {
+        self.links.has_others() || self.layout().doubling.is_some()
+    }
+
+    pub(crate) fn layout(&self) -> Guard<Arc<PartitionLayout>> {
+        self.facts.layout.load()
+    }
+
+    /// Waits until the layout meets a condition.
+    pub(crate) async fn wait_for_layout(&self, condition: impl Fn(&PartitionLayout) -> bool) {
+        // Cannot fail, because this struct has the sender.
+        let _ = self
+            .watch_documents(DocumentKind::Layout)
+            .wait_for(|_| condition(&self.layout()))
+            .await;
+    }
+
+    fn refresh_layout(&self) -> Result<(), HubError> {
+        let Some((layout, _)) = records::layout(self.store()).map_err(hub_error)? else {
+            return Ok(());
+        };
+        for child in self.layout().active..layout.active {
+            self.slot(PartitionId::Device(child)).load().context().resumes().restart();
+        }
+        self.facts.layout.store(Arc::new(layout));
+        Ok(())
     }
 
     /// The thread of a device partition, which also runs its actors by default.
@@ -139,11 +176,13 @@ impl HubState {
         &self,
         partition: PartitionId,
         stream: Stream,
-    ) -> Result<EventReader, HubError> {
-        let watermark = self.watermarks.subscribe(partition, stream);
-        let watermark = watermark
-            .ok_or_else(|| HubError::InvalidArgument(format!("partition {partition} not found")))?;
-        Ok(EventReader::new(self.shared_store(), partition, stream, watermark))
+    ) -> EventReader {
+        EventReader::new(
+            self.shared_store(),
+            partition,
+            stream,
+            self.watermarks.subscribe(partition, stream),
+        )
     }
 
     /// Rebuilds the state that depends on changed records of the system partition, and notifies its watchers.
@@ -171,6 +210,7 @@ impl HubState {
             DocumentKind::Configuration => self.refresh_configurations(),
             DocumentKind::Routing => self.refresh_routes(),
             DocumentKind::Settings => self.refresh_settings(),
+            DocumentKind::Layout => self.refresh_layout(),
             DocumentKind::EnrollmentGroup
             | DocumentKind::LinkedHub
             | DocumentKind::DeviceAuthority => self.refresh_provisioning(kind),
@@ -225,20 +265,22 @@ impl HubState {
 
     /// A partition, in no particular term.
     pub(crate) fn partition(&self, partition: PartitionId) -> &Partition {
-        &self.partitions[partition.index()]
+        self.partitions.get(partition)
     }
 
     pub(crate) fn facts(&self) -> &Arc<NodeFacts> {
         &self.facts
     }
 
+    /// Those of the partitions that have devices.
     pub(crate) fn directories(&self) -> Vec<Arc<Directory>> {
-        self.directories.iter().map(ArcSwap::load_full).collect()
+        PartitionId::devices(self.layout().active).map(|id| self.slot(id).load_full()).collect()
     }
 
     /// The directory of a device partition.
     pub(crate) fn directory_at(&self, partition: PartitionId) -> Result<Arc<Directory>, HubError> {
-        let directory = self.directories.get(partition.device_index()).map(ArcSwap::load_full);
+        let directory = (partition.device_index() < self.layout().total() as usize)
+            .then(|| self.slot(partition).load_full());
         directory.ok_or_else(|| HubError::InvalidArgument(format!("no partition {partition}")))
     }
 
@@ -250,14 +292,14 @@ impl HubState {
     }
 
     pub(crate) fn partition_of(&self, device: &DeviceId) -> PartitionId {
-        partition_of(device.as_str().as_bytes(), self.facts.partitions)
+        self.layout().partition_of(KeyHash::of(device.as_str()))
     }
 
     pub(crate) fn directory(&self, device: &DeviceId) -> Arc<Directory> {
-        self.directories[self.partition_of(device).device_index()].load_full()
+        self.slot(self.partition_of(device)).load_full()
     }
 
     pub(crate) fn context(&self, device: &DeviceId) -> Arc<PartitionContext> {
-        self.directories[self.partition_of(device).device_index()].load().context().clone()
+        self.slot(self.partition_of(device)).load().context().clone()
     }
 }

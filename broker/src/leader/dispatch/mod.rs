@@ -7,3 +7,4 @@ pub(super) mod facts;
 pub(super) mod hub_state;
 pub(crate) mod scopes;
 pub(super) mod serve;
+mod splits;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::ids::PartitionId;
+use ironhub_domain::limits::PARTITIONS_MAX;
 
 use crate::clock;
 use crate::defects::Defect;
@@ -19,7 +20,7 @@ const PASSIVATE_EVERY: Duration = Duration::from_secs(5);
 
 /// Follows the leadership of a partition, until dropped. `run` starts with each term, and is dropped at its end.
 pub(crate) async fn follow<F: Future<Output = ()>>(
-    state: &HubState,
+    state: &Arc<HubState>,
     id: PartitionId,
     run: impl Fn() -> F,
 ) {
@@ -28,12 +29,16 @@ pub(crate) async fn follow<F: Future<Output = ()>>(
     while let Ok(term) =
         leadership.wait_for(|leadership| leadership.leading).await.map(|leadership| leadership.term)
     {
-        state.lead(id, Some(term));
+        let scope = partition.in_term(Some(term));
         let work = async {
+            if id != PartitionId::System {
+                Box::pin(Leader::new(state.clone()).splits().prepare_term(&scope, term)).await;
+            }
+            state.lead(id, Some(term));
             run().await;
             pending::<()>().await;
         };
-        let scope = partition.in_term(Some(term));
+
         tokio::select! {
             biased;
             () = scope.wait_for_end(), if !Defect::TaskOutlivesTerm.is_seeded() => {}
@@ -44,6 +49,17 @@ pub(crate) async fn follow<F: Future<Output = ()>>(
 }
 
 impl Leader {
+    /// Follows the leadership of all device partitions, also of later ones, on the current thread. See [`Self::maintain_partition`].
+    pub(crate) async fn follow_partitions(self, idle: Duration, patience: Duration) {
+        for id in PartitionId::devices(PARTITIONS_MAX) {
+            self.state.wait_for_layout(|layout| id.exists(layout.total())).await;
+            let leader = self.clone();
+            actix_rt::spawn(async move {
+                follow(&leader.state, id, || leader.maintain_partition(id, idle, patience)).await;
+            });
+        }
+    }
+
     /// Runs the background work of a device partition's leader, until dropped. Actors leave memory after `idle`, and nodes
     /// have `patience` to attach their sessions.
     pub(crate) async fn maintain_partition(
@@ -52,6 +68,8 @@ impl Leader {
         idle: Duration,
         patience: Duration,
     ) {
+        // Until then, its records are copies that nothing may change.
+        self.state.wait_for_layout(|layout| partition.exists(layout.active)).await;
         let Ok(directory) = self.state.directory_at(partition) else { return };
         let context = directory.context();
         tokio::join!(
@@ -60,6 +78,7 @@ impl Leader {
             passivate(&directory, idle),
             trim(&self.state, context.partition()),
             follow_tags(context),
+            self.splits().end_outdated_term(context),
             self.configurator().review_partition(partition),
         );
     }

@@ -23,6 +23,8 @@ use crate::links::{
 
 /// Interval between checks whether the sessions of a broken link can still be resumed.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// Sessions of a broken link that end in this time. Each one stores a disconnect, behind which other devices wait.
+const ENDS_AT_ONCE: usize = 512;
 
 /// One link. Its calls and sessions are bounded by the connections of the other node.
 struct Server {
@@ -78,17 +80,15 @@ impl Server {
     async fn announce(&self, lane: Lane) -> std::convert::Infallible {
         let leaders = &self.leader.state.links.leaders;
         let mut changes = leaders.watch();
-        let all = PartitionId::all(self.leader.partition_count());
-        let mut announced: Vec<_> =
-            all.filter(|id| lane.carries(*id)).map(|id| (id, None)).collect();
+        let mut announced = HashMap::new();
         loop {
-            for (partition, known) in &mut announced {
+            for partition in leaders.list().filter(|id| lane.carries(*id)) {
                 let term = leaders
-                    .get(*partition)
+                    .get(partition)
                     .filter(|target| target.link.is_none())
                     .map(|target| target.term);
-                if std::mem::replace(known, term) != term {
-                    self.outbox.send(&ToCaller::Leads { partition: *partition, term });
+                if announced.insert(partition, term).flatten() != term {
+                    self.outbox.send(&ToCaller::Leads { partition, term });
                 }
             }
             // The sender lives as long as the hub.
@@ -203,9 +203,14 @@ impl Server {
                         )
                 })
                 .collect();
-            let mut sessions = self.sessions.borrow_mut();
-            for (_, slot) in sessions.extract_if(|_, slot| are_over[slot.partition.device_index()])
-            {
+            let lost =
+                Vec::from_iter(self.sessions.borrow_mut().extract_if(|_, slot| {
+                    are_over.get(slot.partition.device_index()) != Some(&false)
+                }));
+            for (number, (_, slot)) in (1_usize..).zip(lost) {
+                if number.is_multiple_of(ENDS_AT_ONCE) {
+                    tokio::time::sleep(CHECK_EVERY).await;
+                }
                 let stop = Some(CloseReason::NodeLost);
                 if let Some(mut session) = slot.session {
                     session.control(Control { stop, end: true, ..Control::default() });

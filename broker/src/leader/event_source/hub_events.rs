@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::{EventLogs, EventSource, LeaderRead};
 use crate::leader::{Answer, Leader, run_blocking};
-use crate::partition::{EventReader, records};
+use crate::partition::records;
 
 /// Maximum number of events of one read. Together with the size limit, it bounds the memory for each consumer.
 const READ_EVENTS_MAX: usize = 1024;
@@ -32,20 +32,12 @@ pub(crate) struct HubEvents {
     info: HubInfo,
     leader: Leader,
     stream: Stream,
-    /// One for each device partition.
-    readers: Vec<EventReader>,
 }
 
 impl HubEvents {
     /// Creates the event source for the built-in event log.
-    pub(crate) fn new(info: HubInfo, leader: Leader) -> Result<Self, HubError> {
-        Self::of(info, leader, Stream::BUILT_IN)
-    }
-
-    fn of(info: HubInfo, leader: Leader, stream: Stream) -> Result<Self, HubError> {
-        let readers = PartitionId::devices(info.partitions)
-            .map(|partition| leader.state.open_reader(partition, stream));
-        Ok(Self { readers: readers.collect::<Result<_, _>>()?, info, leader, stream })
+    pub(crate) fn new(info: HubInfo, leader: Leader) -> Self {
+        Self { info, leader, stream: Stream::BUILT_IN }
     }
 
     /// The names and numbers of the event logs of endpoints. Only the built-in log knows them.
@@ -74,7 +66,7 @@ impl EventLogs<'_> {
         stream: Stream,
         position: StartPosition,
     ) -> Result<u64, HubError> {
-        let reader = self.leader.state.open_reader(partition, stream)?;
+        let reader = self.leader.state.open_reader(partition, stream);
         run_blocking(move || reader.resolve(position)).await?
     }
 
@@ -85,7 +77,7 @@ impl EventLogs<'_> {
         sequence: u64,
         bytes_max: usize,
     ) -> Result<(Vec<Event>, EventLog), HubError> {
-        let reader = self.leader.state.open_reader(partition, stream)?;
+        let reader = self.leader.state.open_reader(partition, stream);
         let mut log = reader.watermark();
         let has_more = log.wait_for(|log| log.next_sequence > sequence.max(log.first_sequence));
         if timeout(WAIT_MAX, has_more).await.is_err() {
@@ -104,7 +96,7 @@ impl EventLogs<'_> {
         stream: Stream,
         from: u64,
     ) -> Result<(EventLog, Option<UnixMs>), HubError> {
-        let reader = self.leader.state.open_reader(partition, stream)?;
+        let reader = self.leader.state.open_reader(partition, stream);
         let log = reader.bounds();
         if from >= log.next_sequence {
             return Ok((log, None));
@@ -132,7 +124,7 @@ impl EventLogs<'_> {
 
 impl EventSource for HubEvents {
     fn partition_count(&self) -> u32 {
-        self.info.partitions
+        self.leader.state.layout().visible()
     }
 
     fn entity_name(&self) -> &str {
@@ -143,7 +135,7 @@ impl EventSource for HubEvents {
         let mut others = self.list_others().into_iter();
         let (entity, stream) = others.find(|(other, _)| other.eq_ignore_ascii_case(name))?;
         let info = HubInfo { entity, ..self.info.clone() };
-        Some(Arc::new(Self::of(info, self.leader.clone(), stream).ok()?))
+        Some(Arc::new(Self { info, leader: self.leader.clone(), stream }))
     }
 
     fn log(&self) -> u32 {
@@ -181,7 +173,8 @@ impl EventSource for HubEvents {
     }
 
     fn watch(&self, partition: PartitionId) -> Option<watch::Receiver<EventLog>> {
-        self.readers.get(partition.device_index()).map(EventReader::watermark)
+        (partition.number()? < self.partition_count())
+            .then(|| self.leader.state.watermarks.subscribe(partition, self.stream))
     }
 
     fn bounds(&self, partition: PartitionId) -> BoxFuture<'static, Result<EventLog, HubError>> {
@@ -216,6 +209,10 @@ impl EventSource for HubEvents {
         sequence: u64,
         bytes_max: usize,
     ) -> Result<Vec<Event>, HubError> {
-        self.readers[partition.device_index()].read(sequence, bytes_max, READ_EVENTS_MAX)
+        self.leader.state.open_reader(partition, self.stream).read(
+            sequence,
+            bytes_max,
+            READ_EVENTS_MAX,
+        )
     }
 }

@@ -146,8 +146,13 @@ impl EventLogs<'_> {
         claim: Claim,
     ) -> Result<Result<Admission, ReceiverError>, HubError> {
         let directory = self.leader.state.directory_at(key.partition())?;
-        self.leader.devices().wait_for_sessions(&directory).await;
-        if self.leader.state.links.has_others() {
+        // Nodes register their receivers while they attach their sessions, which takes long in a large partition.
+        let _ = tokio::time::timeout(
+            5 * HANDOVER_TIME,
+            self.leader.devices().wait_for_sessions(&directory),
+        )
+        .await;
+        if self.leader.state.may_move() {
             // The present receivers register with a new leader first.
             tokio::time::sleep(
                 HANDOVER_TIME.saturating_mul(2).saturating_sub(directory.context().resumes().age()),

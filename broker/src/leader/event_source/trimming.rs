@@ -30,7 +30,7 @@ pub(in crate::leader) async fn trim(hub: &HubState, partition: &Partition) {
         }
         let retention = retention(&facts.settings.load());
         for stream in facts.routes.load_full().all_streams() {
-            let Ok(reader) = hub.open_reader(id, stream) else { continue };
+            let reader = hub.open_reader(id, stream);
             // The next round retries.
             let time = clock::now();
             let newest = reader.bounds().last_enqueued;

@@ -35,7 +35,7 @@ impl Inspector<'_> {
         let streams = routes.all_streams();
         let readers =
             streams.into_iter().map(|stream| self.leader.state.open_reader(partition, stream));
-        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        let readers = Vec::from_iter(readers);
         let tap = search.device.as_ref().and_then(|device| self.leader.facts().taps.find(device));
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
         let is_wanted = |summary: &Summary| {

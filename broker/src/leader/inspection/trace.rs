@@ -16,7 +16,7 @@ use ironhub_api::requests::inspection::{
 use ironhub_api::requests::nodes::GetEndpointHealth;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
-use ironhub_domain::ids::DeviceId;
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::query::Row;
 use ironhub_domain::routing::{EndpointKind, ExplainedRoute, MessageView};
 use ironhub_domain::time::UnixMs;
@@ -33,14 +33,14 @@ impl Inspector<'_> {
         self,
         device: DeviceId,
         key: MessageKey,
+        partition: PartitionId,
     ) -> Result<Option<MessageTrace>, HubError> {
-        let partition = self.leader.state.partition_of(&device);
         let recorded = self.find_recorded(&device, key);
         let endpoints = self.list_endpoints();
         let readers = endpoints
             .iter()
             .map(|(_, stream, _)| self.leader.state.open_reader(partition, *stream));
-        let readers = readers.collect::<Result<Vec<_>, _>>()?;
+        let readers = Vec::from_iter(readers);
         // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
         let positions =
             self.leader.call_nodes(|node| GetPositions { node, partition: Some(partition) });

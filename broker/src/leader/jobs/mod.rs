@@ -206,6 +206,14 @@ impl Jobs<'_> {
         partition: PartitionId,
         command: JobCommand,
     ) -> Result<Option<IdentityId>, HubError> {
+        // The caller repeats its search for targets if some have moved in between.
+        if let JobCommand::Target { identities, .. } = &command
+            && identities
+                .iter()
+                .any(|identity| self.leader.state.partition_of(&identity.device) != partition)
+        {
+            return Err(HubError::Busy);
+        }
         Ok(match self.leader.change_partition(partition, &Command::Job(command)).await? {
             Outcome::JobRows { last, .. } => last,
             _ => None,
@@ -218,7 +226,10 @@ impl Jobs<'_> {
         job: &JobId,
         action: JobRowsAction,
     ) -> Result<(), HubError> {
-        for partition in self.leader.device_partitions() {
+        // New partitions come last, so this also reaches the rows that move in the meantime.
+        for partition in
+            PartitionId::devices(u32::MAX).take_while(|id| id.exists(self.leader.partition_count()))
+        {
             let mut after = None;
             loop {
                 let job = job.clone();

@@ -178,7 +178,7 @@ impl Logins<'_> {
         let OpenedSession { session, admitted } =
             device.connect(request, port, gateway_login).await?;
         // From the CONNACK on, no leader may accept an older session. With a full disk, devices can still connect and read.
-        if self.leader.state.links.has_others()
+        if self.leader.state.may_move()
             && let Ok(Err(HubError::NoLeader { .. } | HubError::OutcomeUnknown | HubError::Busy)) =
                 admitted.stored.await
         {

@@ -76,7 +76,13 @@ impl Logins<'_> {
             except: except.clone(),
         };
         match &modules_of {
-            Some(device) => self.leader.call(request(self.leader.state.partition_of(device))).await,
+            Some(device) => {
+                self.leader
+                    .repeat_after_split(|| {
+                        self.leader.call(request(self.leader.state.partition_of(device)))
+                    })
+                    .await
+            }
             None => Ok(self.leader.call_partitions(request).await?.contains(&true)),
         }
     }

@@ -134,8 +134,9 @@ impl Provisioner<'_> {
         let mut counts = match known.lock().get(label) {
             Some(last) if last.is_far_below(max, rate) => return false,
             Some(last) => last.partitions.clone(),
-            None => vec![0; self.leader.partition_count() as usize],
+            None => Vec::new(),
         };
+        counts.resize(self.leader.partition_count() as usize, 0);
         let time = Instant::now();
         let calls = self.leader.device_partitions().map(|partition| {
             self.leader.try_call(CountDocuments {

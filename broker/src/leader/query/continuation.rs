@@ -23,8 +23,10 @@ pub(crate) struct Continuation {
     pub(crate) at: Cursor,
     /// The remaining rows of the TOP clause.
     pub(crate) rows_left: Option<u64>,
+    /// The number of partitions that had devices.
+    pub(crate) partitions: u32,
 }
-message!(Continuation { 1 at, 2 rows_left });
+message!(Continuation { 1 at, 2 rows_left, 3 partitions });
 
 /// The key that signs tokens.
 pub(super) struct TokenKey(Hmac<Sha256>);
@@ -104,14 +106,14 @@ mod tests {
         let job = job.map(|job| JobId::new(job).unwrap());
         let at =
             Cursor { partition: PartitionId::Device(3), after: Some(RowKey { job, identity }) };
-        Continuation { at, rows_left: Some(7) }
+        Continuation { at, rows_left: Some(7), partitions: 4 }
     }
 
     #[test]
     fn a_token_contains_the_position() {
         let long = "x".repeat(128);
         for continuation in [
-            Continuation { at: Cursor::default(), rows_left: None },
+            Continuation { at: Cursor::default(), rows_left: None, partitions: 4 },
             after(None, "d", None),
             after(None, &long, Some(&long)),
             after(Some("job-1"), "d", None),

@@ -104,10 +104,16 @@ impl Queries<'_> {
         let query = Query::parse(text)?;
         let item_type = query.item_type().into();
         let key = TokenKey::of(&self.leader.policies());
+        let layout = self.leader.facts().layout.load_full();
         let start = match continuation {
             Some(token) => key.open(token, text)?,
-            None => Continuation { at: Cursor::default(), rows_left: query.top },
+            None => Continuation {
+                at: Cursor::default(),
+                rows_left: query.top,
+                partitions: layout.active,
+            },
         };
+        layout.check_token(start.partitions)?;
         let caller = Caller::of_service(self.limits.policies.acquire(policy)?);
         if let Some(groups) = query.aggregator() {
             let rows = self.collect_groups(text, groups, &caller).await?;
@@ -120,7 +126,8 @@ impl Queries<'_> {
         let (rows, next) = pager.collect(&partitions, start.at, &caller).await?;
         let rows_left = start.rows_left.map(|top| top - rows.len() as u64);
         let next = next.filter(|_| rows_left != Some(0));
-        let continuation = next.map(|at| key.seal(&Continuation { at, rows_left }, text));
+        let continuation = next
+            .map(|at| key.seal(&Continuation { at, rows_left, partitions: layout.active }, text));
         Ok(QueryPage { item_type, rows, continuation })
     }
 
@@ -154,22 +161,32 @@ impl Queries<'_> {
     /// The number of rows that a query returns. It is the value of a configuration metric (service-protocols.md 2.11).
     pub(crate) async fn count_rows(self, text: &str) -> Result<u64, HubError> {
         let query = Query::parse(text)?;
-        let Some(groups) = query.aggregator() else {
+        if query.aggregator().is_none() {
             let count = self.count(SelectionText::Query(text.to_owned())).await?;
             return Ok(count.min(query.top.unwrap_or(u64::MAX)));
-        };
-        Ok(self.collect_groups(text, groups, &self.own_caller().await?).await?.len() as u64)
+        }
+        self.leader
+            .repeat_after_split(|| async {
+                let Some(groups) = query.aggregator() else { return Ok(0) };
+                Ok(self.collect_groups(text, groups, &self.own_caller().await?).await?.len() as u64)
+            })
+            .await
     }
 
     /// The number of rows that meet a condition.
     pub(crate) async fn count(self, text: SelectionText) -> Result<u64, HubError> {
-        let mut count = 0;
-        let add = |reply: ScanReply| {
-            count += reply.count;
-            Ok(())
-        };
-        self.scan_all(text, ScanOutput::Count, &self.own_caller().await?, add).await?;
-        Ok(count)
+        self.leader
+            .repeat_after_split(|| async {
+                let mut count = 0;
+                let add = |reply: ScanReply| {
+                    count += reply.count;
+                    Ok(())
+                };
+                self.scan_all(text.clone(), ScanOutput::Count, &self.own_caller().await?, add)
+                    .await?;
+                Ok(count)
+            })
+            .await
     }
 
     async fn collect_groups(

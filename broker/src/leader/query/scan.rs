@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use ironhub_api::requests::reads::{ScanOutput, ScanPartition, ScanReply};
 use ironhub_api::views::{Cursor, RowKey};
-use ironhub_cluster::placement::partition_of;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
+use ironhub_domain::partition::KeyHash;
 use ironhub_domain::query::Row;
 
 use super::Queries;
@@ -203,7 +203,7 @@ impl Scan {
         let indexed: Vec<Vec<String>> =
             paths.iter().map(|path| path.split('.').map(str::to_owned).collect()).collect();
         Ok(AccessPath::new(self.selection.plan(&indexed), self.selection.source(), |device| {
-            partition_of(device.as_str().as_bytes(), self.context.facts().partitions)
+            self.context.facts().layout.load().partition_of(KeyHash::of(device.as_str()))
                 == self.context.id()
         }))
     }

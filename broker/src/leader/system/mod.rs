@@ -1,6 +1,7 @@
 //! The leader of the system partition, which does everything that exists once in a hub.
 
 pub(super) mod documents;
+mod doubling;
 pub(super) mod hub;
 pub(super) mod notice_queue;
 pub(super) mod notices;
@@ -40,6 +41,8 @@ pub(crate) struct SystemScope {
     pub(super) transfers: Mutex<()>,
     /// Locked while a gateway gets a parent.
     pub(super) hierarchy: Mutex<()>,
+    /// Locked while the layout of the partitions changes.
+    layout: Mutex<()>,
 }
 
 impl SystemScope {
@@ -54,6 +57,7 @@ impl SystemScope {
             job_events: Mutex::default(),
             transfers: Mutex::default(),
             hierarchy: Mutex::default(),
+            layout: Mutex::default(),
         })
     }
 }
@@ -85,7 +89,11 @@ impl Leader {
                 moved.await;
             }
         };
-        tokio::join!(forget, self.configurator().keep_rolled_out());
+        tokio::join!(
+            forget,
+            self.configurator().keep_rolled_out(),
+            self.system_records().follow_doublings()
+        );
     }
 
     /// Resolves when a leader has changed since this call, and all have been stable for a moment.

@@ -44,16 +44,12 @@ pub(in crate::leader) struct Queue {
 }
 
 impl Queue {
-    pub(in crate::leader) fn new(
-        kind: NoticeKind,
-        settings: NoticeSettings,
-        partitions: u32,
-    ) -> Self {
+    pub(in crate::leader) fn new(kind: NoticeKind, settings: NoticeSettings) -> Self {
         Self {
             kind,
             settings,
             ready: VecDeque::new(),
-            cursors: PartitionId::devices(partitions).map(|partition| (partition, 0)).collect(),
+            cursors: Vec::new(),
             held: HashMap::new(),
             flushed: UnixMs::default(),
         }
@@ -162,7 +158,7 @@ mod tests {
     }
 
     fn queue(kind: NoticeKind, items: u64) -> Queue {
-        let mut queue = Queue::new(kind, NoticeSettings::FEEDBACK, 1);
+        let mut queue = Queue::new(kind, NoticeSettings::FEEDBACK);
         queue.ready = (0..items).map(|n| item(n, 1_000_000)).collect();
         queue
     }

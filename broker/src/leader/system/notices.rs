@@ -40,15 +40,13 @@ pub struct NoticeQueues {
 
 impl NoticeQueues {
     pub(in crate::leader) fn new(state: &HubState) -> Self {
-        let partitions = state.facts().partitions;
         let settings = &state.facts().settings;
         let current = settings.load();
         Self {
-            feedback: Mutex::new(Queue::new(NoticeKind::Feedback, current.feedback, partitions)),
+            feedback: Mutex::new(Queue::new(NoticeKind::Feedback, current.feedback)),
             file_uploads: Mutex::new(Queue::new(
                 NoticeKind::FileUpload,
                 current.file_notifications,
-                partitions,
             )),
             turns: Default::default(),
             settings: settings.clone(),
@@ -129,7 +127,13 @@ impl NoticeQueues {
     }
 
     async fn read_ahead(&self, leader: &Leader, kind: NoticeKind) {
-        let cursors = self.lock(kind).cursors.clone();
+        let cursors = {
+            let cursors = &mut self.lock(kind).cursors;
+            cursors.extend(
+                leader.device_partitions().skip(cursors.len()).map(|partition| (partition, 0)),
+            );
+            cursors.clone()
+        };
         let reads = cursors.into_iter().map(|(partition, from)| {
             leader.try_call(ReadNotices { partition, kind, from, max: READ_AHEAD_MAX })
         });

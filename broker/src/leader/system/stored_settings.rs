@@ -73,7 +73,12 @@ pub(crate) async fn load_or_create(
 /// an effect, so that a node does not repeat the warnings whenever it takes the lead.
 pub(crate) fn compare(store: &dyn StateStore, options: &HubOptions) -> anyhow::Result<()> {
     let Some((settings, _)) = load(store)? else { return Ok(()) };
-    let differences = settings.differences(&settings.with_overrides(&options.settings)?);
+    let mut wanted = settings.with_overrides(&options.settings)?;
+    // The option is right for the creation of the hub, also after a doubling.
+    if records::hub(store)?.is_some_and(|hub| hub.partitions == wanted.partitions) {
+        wanted.partitions = settings.partitions;
+    }
+    let differences = settings.differences(&wanted);
     let groups = records::consumer_groups(store)?;
     let missing = options
         .consumer_groups
@@ -98,7 +103,9 @@ fn warning(Difference { setting, from, to }: &Difference) -> String {
     let key = setting.key;
     let hub = value_text(from);
     let option = value_text(to);
-    let solution = if setting.is_fixed {
+    let solution = if key == "hub.partitions" {
+        "only `ironhub partition double` changes it".to_owned()
+    } else if setting.is_fixed {
         "it cannot be changed".to_owned()
     } else {
         format!("to change it, run: ironhub hub set {key}={option}")
@@ -171,7 +178,7 @@ mod tests {
         assert_eq!(
             warnings,
             [
-                "hub.partitions is 4 in this hub, not 8 as in the options of this node; it cannot be changed",
+                "hub.partitions is 4 in this hub, not 8 as in the options of this node; only `ironhub partition double` changes it",
                 "query.indexed_tags is default in this hub, not a,b as in the options of this node; to change it, \
                  run: ironhub hub set query.indexed_tags=a,b",
             ]

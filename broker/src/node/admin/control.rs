@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_api::replies::backups::{BackupList, NewBackup};
-use ironhub_api::replies::cluster::{ClusterStatus, FileVerification, Removal, ReplicaComparison};
+use ironhub_api::replies::cluster::{
+    ClusterStatus, FileVerification, Finalization, Removal, ReplicaComparison,
+};
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use ironhub_api::replies::keys::KeyStatus;
 use ironhub_api::replies::status::{Monitoring, StatusHistory};
@@ -22,6 +24,7 @@ use crate::frontends::http::{ClusterControl, HubKey, KeyStep, LogLevelChange, Re
 use crate::node::cluster::Cluster;
 use crate::node::keys::lock_out;
 use crate::node::members::membership::Membership;
+use crate::node::members::upgrade;
 use crate::node::peers::calls::{CompareReplicas, SetDraining, TransferLeader};
 use crate::node::replicas::files;
 use crate::node::replicas::survey::Survey;
@@ -44,6 +47,10 @@ impl ClusterControl for Control {
 
     async fn resize(&self, change: Resize) -> Result<Removal, HubError> {
         resize::apply(&self.0, change).await
+    }
+
+    async fn finalize(&self) -> Result<Finalization, HubError> {
+        upgrade::finalize(&self.0).await
     }
 
     async fn status(&self) -> ClusterStatus {

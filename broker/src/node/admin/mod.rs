@@ -2,6 +2,7 @@
 
 pub(super) mod control;
 pub(super) mod diagnostics;
+mod doubling;
 pub(super) mod monitor;
 pub(super) mod moves;
 pub(super) mod overview;

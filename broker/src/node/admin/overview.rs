@@ -15,7 +15,7 @@ use ironhub_domain::ids::{NodeId, PartitionId};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use super::{status, warnings};
+use super::{doubling, status, warnings};
 use crate::metrics::partitions::{ClusterGauges, count_replicas_sharing_host};
 
 /// Age up to which a status is not fetched again, however many people ask.
@@ -25,6 +25,7 @@ const USABLE_TIME: Duration = Duration::from_secs(2);
 
 /// The part of the cluster's state that one node needs for its readiness, its metrics and its fetches.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct Summary {
     /// It comes from the system leader, which has answered in the last round.
     pub(crate) has_leader: bool,
@@ -195,6 +196,13 @@ fn summarize(hub: &ClusterStatus) -> Summary {
             }),
             lacks_spare_room: !warnings::has_spare_room(hub),
             bytes: 0,
+            is_upgrading: hub.find_upgrade().is_some(),
+            partitions: hub.partitions.len().saturating_sub(1),
+            lacks_partitions: doubling::find_advice(hub).is_some(),
+            splits: hub
+                .doubling
+                .as_ref()
+                .map_or(0, |doubling| (doubling.to / 2 - doubling.split).max(1)),
         },
         ..Summary::default()
     }

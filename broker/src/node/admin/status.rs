@@ -10,8 +10,9 @@ use ironhub_cluster::ReplicaId;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::partition::PartitionLayout;
 
-use super::warnings;
+use super::{doubling, warnings};
 use crate::node::members::membership::NodeEntry;
 use crate::node::peers::calls::{LeadReport, Report};
 use crate::node::replicas::planner::find_removal_step;
@@ -24,6 +25,7 @@ pub(crate) fn cluster(
     survey: &Survey<'_>,
     table: &PlacementTable,
     moves: Moves,
+    layout: Option<&PartitionLayout>,
 ) -> ClusterStatus {
     let partitions = survey
         .partitions
@@ -31,7 +33,7 @@ pub(crate) fn cluster(
         .map(|partition| describe_partition(partition, survey.reports, table));
     let mut status = ClusterStatus {
         hub: if is_ready { Readiness::Ready } else { Readiness::Starting },
-        lowest_version: survey.membership.lowest_version,
+        version: survey.membership.version,
         partitions: partitions.collect(),
         moves,
         ..ClusterStatus::default()
@@ -42,6 +44,7 @@ pub(crate) fn cluster(
         .iter()
         .map(|(id, entry)| describe_node(*id, entry, survey, table, &status))
         .collect();
+    status.doubling = layout.and_then(|layout| doubling::describe(layout, &status));
     status.warnings = warnings::list(&status);
     status
 }
@@ -131,14 +134,18 @@ fn node_ids(replicas: &[ReplicaId]) -> BTreeSet<NodeId> {
 }
 
 /// The report of this node about a partition, if it leads it.
-pub(crate) fn report_lead(status: &GroupStatus, bytes: impl FnOnce() -> u64) -> Option<LeadReport> {
+pub(crate) fn report_lead(
+    status: &GroupStatus,
+    measure: impl FnOnce() -> (u64, u64),
+) -> Option<LeadReport> {
     let behind = status.lag.iter().filter(|(_, lag)| lag.is_none_or(|lag| lag > LAG_MAX));
     let behind = behind.map(|(replica, _)| *replica).chain(status.unsettled.iter().copied());
     let successors = status.lag.iter().filter(|(replica, lag)| {
         status.members.voters.contains(replica) && lag.is_some_and(|lag| lag <= LEADER_LAG_MAX)
     });
-    status.leadership.leading.then(|| LeadReport {
-        bytes: bytes(),
+    status.leadership.leading.then(measure).map(|(devices, bytes)| LeadReport {
+        devices,
+        bytes,
         successors: successors.map(|(replica, _)| replica.node()).collect(),
         behind: node_ids(&behind.collect::<Vec<_>>()).into_iter().collect(),
         is_changing: !status.members.outgoing.is_empty() || !status.unsettled.is_empty(),
@@ -163,6 +170,7 @@ fn describe_partition(
         learners: partition.learners(),
         wanted: if wanted.is_empty() { partition.voters() } else { wanted },
         bytes: lead.map_or(0, |lead| lead.bytes),
+        devices: lead.map_or(0, |lead| lead.devices),
         behind: lead.iter().flat_map(|lead| &lead.behind).copied().collect(),
         changing: lead.is_some_and(|lead| is_changing(lead, reports)),
         failed: failed.map(|(node, _)| *node).collect(),
@@ -328,7 +336,7 @@ mod tests {
             status.leadership.leading = true;
             status.members = Replicas { voters: vec![second, third], ..Replicas::default() }.into();
             assert_eq!(
-                report_lead(&status, || 0).unwrap().successors,
+                report_lead(&status, || (0, 0)).unwrap().successors,
                 Vec::from_iter(successors.iter().copied().map(NodeId)),
                 "{lag:?}"
             );
@@ -342,7 +350,7 @@ mod tests {
         status.unsettled = vec![ReplicaId::first(NodeId(3))];
         for (running, expected) in [(&[1, 2][..], false), (&[1, 2, 3], true)] {
             let reports = running.iter().map(|node| (NodeId(*node), Report::default())).collect();
-            assert_eq!(is_changing(&report_lead(&status, || 0).unwrap(), &reports), expected);
+            assert_eq!(is_changing(&report_lead(&status, || (0, 0)).unwrap(), &reports), expected);
         }
     }
 

@@ -8,7 +8,10 @@ use ironhub_cluster::placement::REPLICAS;
 pub(super) fn list(hub: &ClusterStatus) -> Vec<String> {
     let zones = group_by_zone(hub);
     let nodes: usize = zones.values().map(Vec::len).sum();
-    let mut warnings = Vec::new();
+    let mut warnings = Vec::from_iter(super::doubling::find_advice(hub));
+    warnings.extend(hub.find_upgrade().map(|newest| {
+format!("the hub still works as version {}; when all nodes run well with {newest}, run `ironhub cluster finalize`", hub.version)
+}));
     if nodes <= REPLICAS {
         return warnings;
     }
@@ -20,12 +23,7 @@ pub(super) fn list(hub: &ClusterStatus) -> Vec<String> {
         )),
         _ => {}
     }
-    let partitions = hub.partitions.len() - 1;
-    if partitions < nodes {
-        warnings.push(format!(
-            "the hub has {nodes} nodes but only {partitions} partitions, so some nodes lead none"
-        ));
-    }
+
     if !has_spare_room(hub) {
         warnings.push("the other nodes have no room for the data of a lost node; add nodes or disk space, or shorten the retention".into());
     }

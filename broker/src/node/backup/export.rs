@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
-use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::storage::{Area, StateView};
 use ironhub_domain::blob::{FileId, FileRecord};
 use ironhub_domain::document::DocumentKind;
@@ -36,6 +35,8 @@ pub(super) struct Export {
     view: Box<dyn StateView>,
     membership: Membership,
     created: UnixMs,
+    /// The number of partitions that have devices.
+    partitions: u32,
 }
 
 impl Export {
@@ -43,32 +44,33 @@ impl Export {
         cluster: Arc<Cluster>,
         view: Box<dyn StateView>,
         created: UnixMs,
+        partitions: u32,
     ) -> anyhow::Result<Self> {
         let (membership, _) = cluster.members().load()?.context("the list of nodes is missing")?;
         cluster.keep_files_for_backup(Some(created.0));
-        Ok(Self { cluster, view, membership, created })
+        Ok(Self { cluster, view, membership, created, partitions })
     }
 
     pub(super) fn write(self, output: &mut Output) -> anyhow::Result<()> {
-        let Self { cluster, view, membership, created } = self;
+        let Self { cluster, view, membership, created, partitions } = self;
         let (settings, _) =
             stored_settings::load(&**cluster.replicas().store())?.context("no settings")?;
-        let totals = backup::measure(&*view, cluster.replicas().device_partitions())?;
+        let totals = backup::measure(&*view, partitions)?;
         output.send(&BackupEntry::Header(Header {
             version: env!("CARGO_PKG_VERSION").into(),
-            commands_version: COMMANDS_VERSION.into(),
+            commands_version: membership.version.0.into(),
             hostname: settings.hostname,
             created: created.0,
-            partitions: cluster.replicas().device_partitions(),
+            partitions,
             devices: totals.devices,
             events: totals.events,
             bytes: totals.event_bytes + totals.large_blob_bytes + totals.devices * DEVICE_BYTES,
             large_blobs: totals.large_blobs,
             clock: membership.clock.to_json().to_string(),
         }))?;
-        write_files(&cluster, &*view, output)?;
+        write_files(&cluster, &*view, partitions, output)?;
         for area in [Area::Records, Area::Events] {
-            write_rows(&*view, area, cluster.replicas().device_partitions(), output)?;
+            write_rows(&*view, area, partitions, output)?;
         }
         output.send(&BackupEntry::End)
     }
@@ -114,9 +116,14 @@ fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
 }
 
 /// Writes the files that have a record in the view. A file that cannot be read is listed as missing.
-fn write_files(cluster: &Cluster, view: &dyn StateView, output: &mut Output) -> anyhow::Result<()> {
+fn write_files(
+    cluster: &Cluster,
+    view: &dyn StateView,
+    partitions: u32,
+    output: &mut Output,
+) -> anyhow::Result<()> {
     let mut batch = FileBatch { cluster, output, parts: Vec::new(), bytes: 0 };
-    for partition in PartitionId::devices(cluster.replicas().device_partitions()) {
+    for partition in PartitionId::devices(partitions) {
         if !backup::has_blobs(view, partition)? {
             continue;
         }

@@ -14,11 +14,12 @@ use std::sync::Arc;
 
 use ironhub_api::replies::backups::{BackupList, NewBackup};
 use ironhub_domain::HubError;
+use ironhub_domain::partition::{DoublingPhase, PartitionLayout};
 use ironhub_domain::time::UnixMs;
 
 use super::cluster::Cluster;
-use super::internal_error;
 use super::members::membership::Membership;
+use super::{internal_error, refuse};
 use crate::clock;
 use crate::hub::guard;
 use export::Export;
@@ -33,8 +34,14 @@ pub(super) async fn begin(cluster: &Arc<Cluster>) -> Result<NewBackup, HubError>
     cluster.replicas().system()?.read_barrier().await?;
     let _starting = cluster.backups().announce(created.0);
     cluster.keep_files_for_backup(Some(created.0));
+    let layout = load_steady_layout(cluster)?;
     let view = HubView::open(cluster, cluster.backups().runtime()).await?;
-    let export = Export::new(cluster.clone(), Box::new(view), created).map_err(internal_error)?;
+    cluster.replicas().system()?.read_barrier().await?;
+    if load_steady_layout(cluster)?.active != layout.active {
+        return Err(HubError::Busy);
+    }
+    let export = Export::new(cluster.clone(), Box::new(view), created, layout.active)
+        .map_err(internal_error)?;
     let id = cluster.backups().start(created.0, move |output| export.write(output))?;
     let config = cluster.config();
     Ok(NewBackup {
@@ -43,6 +50,15 @@ pub(super) async fn begin(cluster: &Arc<Cluster>) -> Result<NewBackup, HubError>
         disk_bytes: guard::space(&config.data_dir).map_or(0, |disk| disk.size),
         keep_free_bytes: guard::disk_levels(config).slowdown,
     })
+}
+
+/// The views of a parent and its child are not from the same moment, so a device that moves could be in both or in none.
+fn load_steady_layout(cluster: &Cluster) -> Result<PartitionLayout, HubError> {
+    let layout = cluster.replicas().load_layout().ok_or(HubError::Busy)?;
+    if layout.phase() == Some(DoublingPhase::Splitting) {
+        return refuse("devices are moving to new partitions; try again when `ironhub partition double` has ended".into());
+    }
+    Ok(layout)
 }
 
 /// Remembers that a client has stored the backup with this id.

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
-use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::{Area, Change, StateStore, StorageError};
@@ -25,6 +24,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::limits::PARTITIONS_MAX;
 use ironhub_domain::partition::RestoreTime;
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use ironhub_peer::Authority;
 
 use super::format::{BackupEntry, Header};
@@ -86,7 +86,7 @@ impl Restore {
     /// directory of another user, the process continues as that user.
     pub fn begin(dir: &Path, header: &Header, replace: bool) -> anyhow::Result<Self> {
         ensure!(
-            header.commands_version <= COMMANDS_VERSION.into(),
+            header.commands_version <= ClusterVersion::OWN.0.into(),
             "ironhub {} made this backup; restore it with that version or a newer one",
             header.version
         );
@@ -156,6 +156,7 @@ impl Restore {
     pub async fn finish(self, now: UnixMs) -> anyhow::Result<Option<PathBuf>> {
         let new = &self.staging.new;
         let partitions = self.header.partitions;
+        self.write(&backup::reset_layout(&*self.store)?)?;
         if !self.has_events {
             self.write(&backup::empty_event_logs(&*self.store.view()?, partitions)?)?;
         }
@@ -180,7 +181,9 @@ impl Restore {
         let mut node_file = NodeFile::of_restored_hub(*partitions, UnixMs(*created));
         let mut config = NodeConfig::single(node_file.node_id);
         config.engine.hub = node_file.hub()?;
-        let watermarks = Watermarks::new(*partitions);
+        let version = ClusterVersion(self.header.commands_version.try_into()?);
+        config.engine.commands_version.raise(version.0);
+        let watermarks = Watermarks::default();
         let machines = PartitionMachine::create_all(*partitions, &watermarks);
         let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
         for partition in PartitionId::all(*partitions) {
@@ -191,6 +194,7 @@ impl Restore {
             Membership::of_founder(node_file.node_id, String::new(), String::new());
         membership.clock = ClockHistory::from_json(serde_json::from_str(clock)?)?;
         membership.latest_backup = *created;
+        membership.version = version;
         let system = Partition::new(node.partition(PartitionId::System.group()));
         store_membership(&system, &membership, None).await?;
         node.stop();

@@ -11,6 +11,7 @@ use ironhub_cluster::placement::REPLICAS;
 use ironhub_domain::auth::connection_host;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use ironhub_peer::join::{Grant, JoinConfig, JoinOutcome, JoinToken, Purpose, find_hub};
 use ironhub_peer::{Identity, Member, Members};
 use serde::{Deserialize, Serialize};
@@ -24,15 +25,18 @@ use crate::node::keys::shared_files::{JOIN_TOKEN, OLD_JOIN_TOKEN};
 
 pub(crate) const NODE_FILE: &str = "node.json";
 /// Format version of the data directory.
-const FORMAT: u32 = 6;
+const FORMAT: u32 = 7;
 
 /// Properties of a data directory. A copy is in the directory of the log, so that one lost or damaged file does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeFile {
     format: u32,
+    /// See [`Membership::version`]. An older program refuses the directory.
+    #[serde(default)]
+    pub(crate) version: ClusterVersion,
     pub(crate) node_id: NodeId,
-    /// Number of device partitions of the hub.
+    /// Number of device partitions of the hub when this directory was created.
     pub(crate) partitions: u32,
     /// Id of the hub. Empty until the node has created a hub or joined one.
     #[serde(default)]
@@ -132,6 +136,8 @@ impl NodeFile {
         #[derive(Deserialize)]
         struct Header {
             format: u32,
+            #[serde(default)]
+            version: ClusterVersion,
         }
         let mut damage = None;
         for path in Self::paths(dir) {
@@ -143,13 +149,17 @@ impl NodeFile {
                     continue;
                 }
             };
-            let problem = match serde_json::from_slice(&bytes) {
-                Ok(Header { format: FORMAT }) => match serde_json::from_slice(&bytes) {
+            let header = serde_json::from_slice(&bytes);
+            if let Ok(Header { version, .. }) = header {
+                version.admit(ClusterVersion::OWN).map_err(anyhow::Error::msg)?;
+            }
+            let problem = match header {
+                Ok(Header { format: FORMAT, .. }) => match serde_json::from_slice(&bytes) {
                     Ok(node) => return Ok(Some((path, node))),
                     Err(error) => anyhow::Error::new(error)
                         .context(format!("{} is damaged; restore the file", path.display())),
                 },
-                Ok(Header { format }) => anyhow::bail!(
+                Ok(Header { format, .. }) => anyhow::bail!(
                     "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use \
                      the version that has created it, or choose an empty directory with --data-dir",
                     dir.display()
@@ -182,7 +192,13 @@ impl NodeFile {
 
     /// Takes over the members, unless the list is older than the known one: after a crash, the state lags behind the log.
     pub(crate) fn remember(&mut self, dir: &Path, membership: &Membership) -> anyhow::Result<()> {
-        self.remember_list(dir, &membership.members(), membership.next_serial)
+        self.remember_list(dir, &membership.members(), membership.next_serial)?;
+        if membership.version > self.version {
+            let raised = Self { version: membership.version, ..self.clone() };
+            raised.write(dir)?;
+            *self = raised;
+        }
+        Ok(())
     }
 
     /// Like [`Self::remember`], for a list from another node.
@@ -204,6 +220,7 @@ impl NodeFile {
         Ok(Self {
             format: FORMAT,
             node_id: config.cluster.node_id,
+            version: ClusterVersion::OWN,
             partitions: config.hub.new_hub()?.partitions,
             ..Self::default()
         })
@@ -264,7 +281,7 @@ impl NodeFile {
                     members: entries(&members),
                     // The data directory may still have the state of an earlier time.
                     next_serial: incarnation.saturating_add(1),
-                    restored_from: String::new(),
+                    ..Self::default()
                 }))
             }
         }

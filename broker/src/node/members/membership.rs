@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use anyhow::Context;
-use ironhub_api::commands::COMMANDS_VERSION;
 use ironhub_cluster::partition::HubId;
 use ironhub_cluster::placement::{NodeRole, REPLICAS};
 use ironhub_cluster::storage::StateStore;
@@ -15,6 +14,7 @@ use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::partition::Command;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use ironhub_peer::join::{JoinRequest, Purpose, Refusal};
 use ironhub_peer::{Member, Members};
 use serde::de::DeserializeOwned;
@@ -42,9 +42,8 @@ pub(crate) struct Membership {
     pub(crate) nodes: BTreeMap<NodeId, NodeEntry>,
     #[serde(with = "clock_json")]
     pub(crate) clock: ClockHistory,
-    /// The lowest [`COMMANDS_VERSION`] of all nodes. A version that adds a command must not write it before this number
-    /// has risen, because a replica stops at a command that it does not know.
-    pub(crate) lowest_version: u32,
+    /// No node has an older program.
+    pub(crate) version: ClusterVersion,
     /// By partition: the leader that an operator has chosen, and until when, in milliseconds since 1970.
     pub(crate) pins: BTreeMap<PartitionId, (NodeId, u64)>,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
@@ -120,7 +119,7 @@ impl Membership {
             next_serial: 1,
             nodes: BTreeMap::from([(node, entry)]),
             clock: ClockHistory::default(),
-            lowest_version: COMMANDS_VERSION.into(),
+            version: ClusterVersion::OWN,
             pins: BTreeMap::new(),
             latest_backup: 0,
             removed: BTreeMap::new(),
@@ -132,6 +131,11 @@ impl Membership {
     /// Adds a node, or replaces the entry of a node that lost its disk. `is_up` says whether a node with this id runs. Returns
     /// whether the document changed.
     pub(crate) fn admit(&mut self, request: &JoinRequest, is_up: bool) -> Result<bool, Refusal> {
+        request
+            .program
+            .parse()
+            .and_then(|program| self.version.admit(program))
+            .map_err(Refusal::Denied)?;
         let node = request.node;
         let instance = hex::encode(request.instance);
         let is_returning = request.purpose == Purpose::Return;
@@ -295,10 +299,33 @@ impl Membership {
         self.pins.get(&partition).filter(|(_, until)| *until > now.0).map(|(node, _)| *node)
     }
 
-    /// The lowest version that the nodes report. A node that is down may still have the lowest known one.
-    pub(crate) fn find_lowest_version(&self, reported: impl Fn(NodeId) -> Option<u32>) -> u32 {
-        let versions = self.nodes.keys().map(|node| reported(*node).unwrap_or(self.lowest_version));
-        versions.min().unwrap_or(self.lowest_version)
+    /// Raises the version to that of the `programs` of the running nodes. Returns whether the document changed.
+    ///
+    /// Fails unless all members run, with the same version.
+    pub(crate) fn finalize(
+        &mut self,
+        programs: &BTreeMap<NodeId, ClusterVersion>,
+    ) -> Result<bool, String> {
+        let Some(&newest) = programs.values().max().filter(|newest| **newest > self.version) else {
+            return Ok(false);
+        };
+        for node in self.nodes.keys() {
+            match programs.get(node) {
+                Some(program) if *program == newest => {}
+                Some(program) => {
+                    return Err(format!(
+                        "node {node} runs version {program}; upgrade it to {newest} first"
+                    ));
+                }
+                None => {
+                    return Err(format!(
+                        "node {node} is down; start it with version {newest}, or remove it"
+                    ));
+                }
+            }
+        }
+        self.version = newest;
+        Ok(true)
     }
 
     /// Hands out a serial number, which is never used again.
@@ -387,7 +414,7 @@ mod tests {
             address: format!("10.0.0.{node}:7400"),
             zone: "a".into(),
             instance: [instance; 16],
-            program: String::new(),
+            program: ClusterVersion::OWN.into(),
             purpose: Purpose::Join,
         }
     }
@@ -435,16 +462,26 @@ mod tests {
     }
 
     #[test]
-    fn the_lowest_version_rises_only_when_all_nodes_report_a_higher_one() {
+    fn the_version_rises_only_when_all_nodes_have_it_and_then_keeps_older_ones_out() {
         let mut hub = Membership::of_founder(NodeId(1), "a:1".into(), String::new());
         hub.admit(&request(2, 5), false).unwrap();
-        hub.lowest_version = 2;
-        for (second, lowest) in [(Some(3), 3), (Some(2), 2), (None, 2), (Some(1), 1)] {
+        let (old, new) = (hub.version, ClusterVersion(hub.version.0 + 1));
+        for (programs, changed, version) in [
+            (&[old, old][..], Some(false), old),
+            (&[new, old], None, old),
+            (&[old, new], None, old),
+            (&[new], None, old),
+            (&[new, new], Some(true), new),
+            (&[old, old], Some(false), new),
+        ] {
+            let programs = (1..).map(NodeId).zip(programs.iter().copied()).collect();
             assert_eq!(
-                hub.find_lowest_version(|node| if node.0 == 2 { second } else { Some(3) }),
-                lowest
+                (hub.finalize(&programs).ok(), hub.version),
+                (changed, version),
+                "{programs:?}"
             );
         }
+        assert!(matches!(hub.admit(&request(3, 6), false), Err(Refusal::Denied(_))));
     }
 
     #[test]

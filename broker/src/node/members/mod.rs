@@ -6,6 +6,7 @@ mod other_copies;
 pub(super) mod recover;
 pub(super) mod removal;
 pub(super) mod timekeeping;
+pub(super) mod upgrade;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -92,6 +93,9 @@ impl MemberList {
     /// Stores the list of members in the node file, too. Returns the newest members.
     pub(super) fn remember(&self, membership: &Membership) -> anyhow::Result<Members> {
         self.neighbors.set_members(membership.nodes.keys().copied());
+        if let Ok(system) = self.replicas.system() {
+            system.adopt_version(membership.version);
+        }
         let mut node_file = self.node_file.lock();
         node_file.remember(&self.data_dir, membership)?;
         Ok(node_file.members())
@@ -119,6 +123,17 @@ impl MemberList {
         etag: Option<String>,
     ) -> Result<(), HubError> {
         store_membership(&self.replicas.system()?, membership, etag).await
+    }
+
+    /// Hands out a serial number for new replicas. Only on the node that leads.
+    pub(super) async fn assign_serial(&self) -> Result<u32, HubError> {
+        let mut serial = 0;
+        let change = self.change::<HubError>(|membership| {
+            serial = membership.serial();
+            Ok(true)
+        });
+        change.await?;
+        Ok(serial)
     }
 
     /// Changes the list of members, if `change` returns true. Only on the node that leads.

@@ -22,6 +22,7 @@ use super::membership::{Membership, store_membership, stored_membership};
 use super::other_copies;
 use crate::clock;
 use crate::node::process::{data_dir, storage};
+use crate::node::replicas::count_partitions;
 use crate::node::replicas::table::PlacementTable;
 use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
 
@@ -39,9 +40,10 @@ pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
     check_user(dir)?;
     data_dir::open(dir)?;
     let _lock = storage::lock(dir)?;
-    let node_file = NodeFile::load(dir)?;
+    let mut node_file = NodeFile::load(dir)?;
     anyhow::ensure!(node_file.has_others(), "the hub has no other nodes; start this one");
     let (log, store) = storage::open(dir)?;
+    node_file.partitions = node_file.partitions.max(count_partitions(&*log, &*store));
     let is_whole_hub = partitions.is_empty();
     let partitions = if is_whole_hub {
         PartitionId::all(node_file.partitions).collect()
@@ -128,9 +130,10 @@ impl Copies {
         let count = self.node_file.partitions;
         let positions: Vec<_> =
             self.partitions.iter().map(|partition| self.position(*partition)).collect();
-        let watermarks = Watermarks::new(count);
+        let watermarks = Watermarks::default();
         let mut config = NodeConfig::new(id, None);
         config.engine.hub = self.node_file.hub()?;
+        config.engine.commands_version.raise(self.node_file.version.0);
         config.engine.incarnation = self.node_file.incarnation.into();
         if carry_out {
             config.engine.orphans_start_empty = self.starts_empty;
@@ -158,7 +161,7 @@ impl Copies {
                     Some("this copy lacks events: files in the folder events are damaged".into());
             }
             let events = watermarks.subscribe(name, Stream::BUILT_IN);
-            let last_event = events.map(|log| log.borrow().last_enqueued).filter(|time| time.0 > 0);
+            let last_event = Some(events.borrow().last_enqueued).filter(|time| time.0 > 0);
             let nodes = table.wanted(name).to_vec();
             copies.push(PartitionCopy { name, index, term, last_event, nodes, failure });
         }

@@ -55,8 +55,6 @@ messages! {
         8 authority: String,
         /// A time server has set this clock.
         9 has_synchronized_clock: bool,
-        /// The newest version of the commands that it can apply.
-        10 commands_version: u32,
         /// Bytes of files that it may still store; negative if its disk is too full.
         12 file_room: i64,
         /// It has not yet fetched the copies of files that it lacked at its start.
@@ -95,6 +93,7 @@ messages! {
         5 is_changing: bool,
         /// The estimated size of a replica.
         6 bytes: u64,
+        7 devices: u64,
     }
 
     /// The condition of one replica.
@@ -161,6 +160,11 @@ messages! {
         /// Its failure domain.
         2 zone: String,
         3 host: String,
+    }
+
+    /// Tells a node that an upgrade is finalized, before its replica of the system partition knows it.
+    AdoptVersion {
+        1 version: u32,
     }
 
     /// Tells a node which replicas to create and to delete.

@@ -12,6 +12,7 @@ use ironhub_cluster::partition::HubId;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::monitor::Figures;
+use ironhub_domain::version::ClusterVersion;
 use ironhub_peer::join::{Grant, JoinRequest, Purpose, Refusal};
 use ironhub_peer::{Handler, IncomingStream};
 
@@ -78,6 +79,10 @@ calls! { |cluster, from, call|
     Announce("announce", 5) -> () = {
         let change = cluster.members().change(|hub| Ok(hub.announce(from, &call.address, &call.zone, &call.host)));
         change.await.map(drop).map_err(|error: HubError| error.to_string())
+    };
+    AdoptVersion("adopt-version", 1) -> () = {
+        let version = ClusterVersion(call.version.try_into().map_err(|_| "invalid version")?);
+        cluster.replicas().system().map(|system| system.adopt_version(version)).map_err(|error| error.to_string())
     };
     ChangeReplicas("change-replicas", 1) -> () = cluster.replicas().change_replicas(&call);
     SetDraining("drain", 1) -> () = cluster.replicas().drain(call.draining);

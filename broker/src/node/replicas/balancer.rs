@@ -4,13 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use ironhub_cluster::placement::{Lead, Move, NodeCondition, balance};
+use ironhub_cluster::placement::{Lead, Move, MoveReason, NodeCondition, balance};
 use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::partition::DoublingPhase;
 
 use super::survey::Survey;
 use super::table::PlacementTable;
 use crate::node::cluster::Cluster;
 use crate::node::peers::calls::{Report, TransferLeader};
+use crate::node::rounds::ROUND;
 use crate::{clock, metrics};
 
 /// Time for which a node must be fit before it gets leaders only to even out the load: when it is new, when it has returned,
@@ -21,9 +23,16 @@ const DISK_TIME: Duration = Duration::from_secs(30);
 /// Time in which the hub starts on a node. Until then the node keeps the partitions that have elected it.
 const START_TIME: Duration = Duration::from_secs(2);
 
-/// The history of each node, since this one leads.
+/// The devices whose leader moves in one second only to even out the load. Each session costs its nodes about 0.1 ms.
+const DEVICES_PER_SECOND: f64 = 5_000.0;
+
 #[derive(Default)]
-pub(crate) struct Balancer(BTreeMap<NodeId, History>);
+pub(crate) struct Balancer {
+    /// The history of each node, since this one leads.
+    nodes: BTreeMap<NodeId, History>,
+    /// When the sessions should have followed the leaders that were moved.
+    busy_until: Option<Instant>,
+}
 
 #[derive(Default)]
 struct History {
@@ -37,6 +46,17 @@ struct History {
 }
 
 impl Balancer {
+    /// Whether a partition with this many devices may move now.
+    fn take_turn(&mut self, devices: u64, now: Instant) -> bool {
+        let start = self.busy_until.map_or(now, |until| until.max(now));
+        let is_due = start <= now + ROUND;
+        if is_due {
+            self.busy_until =
+                Some(start + Duration::from_secs_f64(devices as f64 / DEVICES_PER_SECOND));
+        }
+        is_due
+    }
+
     /// Plans and starts the next moves.
     pub(crate) async fn step(
         &mut self,
@@ -45,10 +65,10 @@ impl Balancer {
         table: &PlacementTable,
     ) {
         let Survey { membership, reports, partitions, .. } = survey;
-        self.0.retain(|node, _| membership.nodes.contains_key(node));
+        self.nodes.retain(|node, _| membership.nodes.contains_key(node));
         let now = Instant::now();
         let nodes = membership.nodes.iter().filter_map(|(node, entry)| {
-            let history = self.0.entry(*node).or_default();
+            let history = self.nodes.entry(*node).or_default();
             history.observe(*node, reports.get(node), entry.draining || entry.is_leaving, now)
         });
         let nodes: Vec<NodeCondition> = nodes.collect();
@@ -67,10 +87,25 @@ impl Balancer {
         });
         let leads: Vec<Lead> = leads.collect();
         let mut moves = balance(&nodes, &leads);
+        // A move would discard the copy of a split, for which the devices have waited.
+        let status = cluster.overview().latest();
+        let is_splitting = status
+            .doubling
+            .as_ref()
+            .is_some_and(|doubling| doubling.phase == DoublingPhase::Splitting);
+        moves.retain(|planned| !is_splitting || planned.reason != MoveReason::Balance);
         // Last, because this node plans no more afterwards.
         moves.sort_by_key(|planned| planned.group.partition() == PartitionId::System);
         for Move { group, from, to, reason } in moves {
             let partition = group.partition();
+            if reason == MoveReason::Balance
+                && !self.take_turn(
+                    partitions[partition.index()].lead().map_or(0, |(_, lead)| lead.devices),
+                    now,
+                )
+            {
+                continue;
+            }
             tracing::debug!(
                 %partition,
                 from = from.0,

@@ -36,9 +36,7 @@ pub(crate) enum Pace {
 /// finds damaged files.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     // Not always the same partitions on a node that is often restarted.
-    let count = cluster.replicas().device_partitions();
-    let first = rand::random_range(0..=count) as usize;
-    let mut partitions = PartitionId::all(count).cycle().skip(first);
+    let mut first = rand::random_range(0..=cluster.replicas().device_partitions()) as usize;
     loop {
         // The only node of a hub leads three times as many.
         tokio::time::sleep(if cluster.members().has_one_voter() { INTERVAL / 3 } else { INTERVAL })
@@ -46,9 +44,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let is_led = |id: &PartitionId| {
             cluster.replicas().partition(*id).is_ok_and(|partition| partition.has_lead())
         };
-        let Some(partition) = partitions.by_ref().take(count as usize + 1).find(is_led) else {
-            continue;
-        };
+        let all = PartitionId::all(cluster.replicas().device_partitions());
+        let Some(partition) = all.clone().skip(first).chain(all).find(is_led) else { continue };
+        first = partition.index() + 1;
         match compare(&cluster, partition, Pace::Slow).await.1 {
             Ok(digests) => {
                 judge(&cluster, partition, &digests).await;

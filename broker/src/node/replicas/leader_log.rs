@@ -2,11 +2,13 @@
 //! same new leader. The engine logs each single change at the level `debug`.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_domain::ids::{NodeId, PartitionId};
 
 use crate::clock;
+use crate::node::cluster::Cluster;
 use crate::partition::Partition;
 
 /// Changes within this time share a line.
@@ -19,10 +21,12 @@ struct Leader {
     term: u64,
 }
 
-/// Runs until the node stops. `partitions` starts with the system partition.
-pub(crate) async fn run(partitions: Vec<Partition>) {
-    let mut known = vec![None; partitions.len()];
+/// Runs until the node stops.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut known = Vec::new();
     loop {
+        let partitions = cluster.replicas().partitions();
+        known.resize(partitions.len(), None);
         let leaders: Vec<Option<Leader>> = partitions.iter().map(leader).collect();
         // The only node of a hub elects itself at each start, which is no news.
         if leaders != known && partitions.iter().any(Partition::has_peers) {
@@ -65,7 +69,7 @@ fn group_changes(
 }
 
 /// Formats ascending partitions as in `system,0-3,7`.
-fn format_ranges(partitions: &[PartitionId]) -> String {
+pub(crate) fn format_ranges(partitions: &[PartitionId]) -> String {
     let ranges = partitions
         .chunk_by(|left, right| *left != PartitionId::System && left.next() == *right)
         .map(|range| match range {

@@ -4,12 +4,14 @@ pub(super) mod balancer;
 pub(super) mod comparison;
 pub(super) mod digest;
 pub(super) mod files;
+pub(super) mod founder;
 pub(super) mod leader_log;
 pub(super) mod placement;
 pub(super) mod planner;
 pub(super) mod survey;
 pub(super) mod table;
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use ironhub_cluster::ReplicaId;
@@ -18,6 +20,8 @@ use ironhub_cluster::partition::{GroupStatus, IncomingMoves, Node, NodeConfig, T
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
+use ironhub_domain::limits::PARTITIONS_MAX;
+use ironhub_domain::partition::PartitionLayout;
 
 use super::peers::calls::{ChangeReplicas, GetDigest, ReportDamage, TransferLeader};
 use crate::partition::{Partition, PartitionMachine, Watermarks, records};
@@ -29,7 +33,8 @@ const DEVICE_BYTES: u64 = 500;
 /// The Raft engine of this node, and the state that it has applied.
 pub(crate) struct Replicas {
     node: NodeId,
-    device_partitions: u32,
+    /// Never too low for the replicas on this node, which may be ahead of its layout.
+    device_partitions: AtomicU32,
     store: Arc<dyn StateStore>,
     watermarks: Watermarks,
     /// Empty at first, because the engine needs the cluster port, which answers calls from the moment it opens.
@@ -40,9 +45,9 @@ impl Replicas {
     pub(super) fn new(node: NodeId, device_partitions: u32, store: Arc<dyn StateStore>) -> Self {
         Self {
             node,
-            device_partitions,
+            device_partitions: device_partitions.into(),
             store,
-            watermarks: Watermarks::new(device_partitions),
+            watermarks: Watermarks::default(),
             engine: OnceLock::new(),
         }
     }
@@ -54,7 +59,8 @@ impl Replicas {
         log: Arc<dyn LogStore>,
         transport: impl Transport + 'static,
     ) -> anyhow::Result<Arc<Node<PartitionMachine>>> {
-        let machines = PartitionMachine::create_all(self.device_partitions, &self.watermarks);
+        self.raise_count(count_partitions(&*log, &*self.store));
+        let machines = PartitionMachine::create_all(self.device_partitions(), &self.watermarks);
         let engine = Node::start(config, log, self.store.clone(), machines, transport)
             .map_err(|error| anyhow::anyhow!("the partitions cannot start: {error}"))?;
         Ok(self.engine.get_or_init(|| Arc::new(engine)).clone())
@@ -65,7 +71,18 @@ impl Replicas {
     }
 
     pub(super) fn device_partitions(&self) -> u32 {
-        self.device_partitions
+        self.device_partitions.load(Ordering::Relaxed)
+    }
+
+    fn raise_count(&self, count: u32) {
+        self.device_partitions.fetch_max(count.min(PARTITIONS_MAX), Ordering::Relaxed);
+    }
+
+    /// The layout that this node has applied. [`Self::device_partitions`] includes its partitions afterwards.
+    pub(super) fn load_layout(&self) -> Option<PartitionLayout> {
+        let (layout, _) = records::layout(&*self.store).ok()??;
+        self.raise_count(layout.total());
+        Some(layout)
     }
 
     pub(super) fn store(&self) -> &Arc<dyn StateStore> {
@@ -84,7 +101,7 @@ impl Replicas {
     /// The partitions, the system partition first. Empty until the engine runs.
     pub(super) fn partitions(&self) -> Vec<Partition> {
         let Some(engine) = self.engine.get() else { return Vec::new() };
-        PartitionId::all(self.device_partitions)
+        PartitionId::all(self.device_partitions())
             .map(|partition| Partition::new(engine.partition(partition.group())))
             .collect()
     }
@@ -114,10 +131,10 @@ impl Replicas {
         self.engine.get().map(|engine| engine.moves())
     }
 
-    /// The size of the replica on this node: exact for its events, and estimated for its records.
-    pub(super) fn estimate_bytes(&self, partition: PartitionId) -> u64 {
+    /// The number of devices of the replica on this node, and its size: exact for its events, and estimated for its records.
+    pub(super) fn measure(&self, partition: PartitionId) -> (u64, u64) {
         let devices = records::counts(&*self.store, partition).map_or(0, |counts| counts.devices);
-        self.watermarks.sum_bytes(partition) + devices * DEVICE_BYTES
+        (devices, self.watermarks.sum_bytes(partition) + devices * DEVICE_BYTES)
     }
 
     pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {
@@ -149,12 +166,29 @@ impl Replicas {
                 .map_err(|error| error.to_string())?;
         }
         for (partition, replica) in &changes.create {
+            self.raise_count(partition.group().0);
             let machine = PartitionMachine::new(partition.group(), self.watermarks.clone());
             engine
                 .create(partition.group(), ReplicaId(*replica), machine)
                 .map_err(|error| error.to_string())?;
         }
         Ok(())
+    }
+
+    /// Replaces the replica of a partition that has never had data by the only voter of a new group.
+    fn bootstrap(
+        &self,
+        partition: PartitionId,
+        serial: u32,
+        first_term: u64,
+    ) -> anyhow::Result<()> {
+        let engine = self.engine.get().ok_or(HubError::NoLeader { partition })?;
+        let group = partition.group();
+        if let Some(earlier) = engine.partition(group).status().replica {
+            engine.destroy(group, earlier)?;
+        }
+        let machine = PartitionMachine::new(group, self.watermarks.clone());
+        Ok(engine.bootstrap(group, ReplicaId::new(self.node, serial), machine, first_term)?)
     }
 
     /// Hands the leaderships of this node over, or lets it lead again.
@@ -172,4 +206,10 @@ impl Replicas {
     pub(super) fn set_bridge(&self, is_bridge: bool) -> bool {
         self.engine.get().is_some_and(|engine| engine.set_bridge(is_bridge).is_ok())
     }
+}
+
+/// The number of device partitions that the data of a node knows. After a crash, the state lags behind the log.
+pub(super) fn count_partitions(log: &dyn LogStore, store: &dyn StateStore) -> u32 {
+    let stored = records::layout(store).ok().flatten().map(|(layout, _)| layout.total());
+    log.groups().iter().map(|(group, _)| group.0).chain(stored).max().unwrap_or(0)
 }

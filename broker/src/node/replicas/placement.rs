@@ -48,12 +48,7 @@ pub(crate) async fn reconcile(
     }
     if !new.is_empty() {
         // One number is enough: it only has to be new for each partition and node.
-        let mut serial = 0;
-        let change = cluster.members().change::<HubError>(|membership| {
-            serial = membership.serial();
-            Ok(true)
-        });
-        change.await?;
+        let serial = cluster.members().assign_serial().await?;
         for (node, partition) in new {
             orders
                 .entry(node)

@@ -62,16 +62,23 @@ impl Planner {
         *self = Self { presence: presence.collect(), ..Self::default() };
     }
 
-    /// Starts and cancels moves. Changes `table` only after it is stored. Returns the moves that remain.
+    /// Starts and cancels moves. Changes `table` only after it is stored. Returns the moves that remain. Only `visible`
+    /// device partitions can have data.
     pub(crate) async fn step(
         &mut self,
         cluster: &Cluster,
         survey: &Survey<'_>,
         (table, etag): &mut (PlacementTable, Option<String>),
+        visible: usize,
     ) -> anyhow::Result<Vec<ReplicaMove>> {
         let now = Instant::now();
         let nodes = self.observe_nodes(survey, table, now);
         let mut partitions = list_partitions(survey, table);
+        // The node that has created a partition has no claim to it.
+        for (partition, found) in partitions.iter_mut().zip(&survey.partitions[1..]).skip(visible) {
+            (partition.voters, partition.wanted) = (Vec::new(), table.wanted(found.id).to_vec());
+        }
+        self.targets.take_if(|_| visible < partitions.len());
         let layout = survey.membership.file_layout();
         let has_changed = self.layout.take_if(|(known, _)| *known != layout).is_some();
         let (_, changed) = *self.layout.get_or_insert((layout, now));
@@ -87,15 +94,17 @@ impl Planner {
         if let Some((_, confirmed)) = self.targets.as_mut().filter(|_| is_running) {
             *confirmed = now;
         }
-        let targets = match self
-            .targets
-            .take()
-            .filter(|(_, planned)| !has_changed && now - *planned < PLAN_EVERY)
-        {
+        let targets = match self.targets.take().filter(|(targets, planned)| {
+            targets.len() == partitions.len() && !has_changed && now - *planned < PLAN_EVERY
+        }) {
             Some(targets) => targets,
             None => {
                 let (nodes, partitions) = (nodes.clone(), partitions.clone());
-                (tokio::task::spawn_blocking(move || plan(&nodes, &partitions)).await?, now)
+                (
+                    tokio::task::spawn_blocking(move || plan_all(&nodes, &partitions, visible))
+                        .await?,
+                    now,
+                )
             }
         };
         let is_small =
@@ -221,6 +230,28 @@ impl NodeChange {
             }
         }
     }
+}
+
+/// The partitions after the `visible` ones avoid nodes that are down, because their doubling would have to wait.
+fn plan_all(
+    nodes: &[PlannedNode],
+    partitions: &[PlannedPartition],
+    visible: usize,
+) -> Vec<Vec<NodeId>> {
+    let mut targets = plan(nodes, partitions);
+    let running = Vec::from_iter(
+        nodes
+            .iter()
+            .filter(|node| node.role == NodeRole::Active && node.down_seconds.is_none())
+            .cloned(),
+    );
+    if visible < partitions.len()
+        && running.len() >= REPLICAS
+        && nodes.iter().any(|node| node.down_seconds.is_some())
+    {
+        targets.splice(visible.., plan(&running, &partitions[visible..]));
+    }
+    targets
 }
 
 /// The members as the input of a plan, without the time for which they are down.

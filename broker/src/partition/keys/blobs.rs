@@ -9,19 +9,10 @@ use ironhub_domain::blob::{
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::UnixMs;
 
+use super::kind::*;
 use super::{Key, KeyRange, all_of, key};
 
-const CONTAINER: u8 = 0x70;
-const USAGE: u8 = 0x71;
-const BLOB: u8 = 0x72;
-const CONTENT: u8 = 0x73;
-const DELETED_CONTAINER: u8 = 0x74;
-const LEASE_CLOCK: u8 = 0x75;
-const STAGING: u8 = 0x76;
-const BLOCK: u8 = 0x77;
-const FILE: u8 = 0x78;
-
-fn of_container(partition: PartitionId, kind: u8, id: &ContainerId, rest: &str) -> Vec<u8> {
+fn of_container(partition: PartitionId, kind: Kind, id: &ContainerId, rest: &str) -> Vec<u8> {
     let number = id.number.to_be_bytes();
     key(partition, kind, &[id.name.as_bytes(), &[0], &number, rest.as_bytes()].concat())
 }
@@ -80,7 +71,7 @@ pub(in crate::partition) fn all_blobs(partition: PartitionId) -> KeyRange {
 }
 
 /// Names are UTF-8, which has no byte 0xff.
-fn names_from(partition: PartitionId, kind: u8, id: &ContainerId, from: &str) -> KeyRange {
+fn names_from(partition: PartitionId, kind: Kind, id: &ContainerId, from: &str) -> KeyRange {
     let mut to = of_container(partition, kind, id, "");
     to.push(0xff);
     (of_container(partition, kind, id, from), to)

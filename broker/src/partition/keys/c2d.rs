@@ -10,18 +10,10 @@ use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::time::RunningMs;
 use ironhub_domain::upload::UploadTicket;
 
+use super::kind::*;
 use super::{Key, KeyRange, all_of, key, of_identity, split_identity};
 
-const QUEUE: u8 = 0x30;
-const MESSAGE: u8 = 0x31;
-const DUE: u8 = 0x32;
-const SESSION: u8 = 0x33;
-const UPLOADS: u8 = 0x34;
-const NOTICE_COUNTERS: u8 = 0x35;
-const NOTICE: u8 = 0x36;
-const FEEDBACK_OF: u8 = 0x37;
-
-fn of(partition: PartitionId, kind: u8, identity: &IdentityId) -> Vec<u8> {
+fn of(partition: PartitionId, kind: Kind, identity: &IdentityId) -> Vec<u8> {
     of_identity(partition, kind, &identity.device, identity.module.as_ref())
 }
 
@@ -61,7 +53,7 @@ pub(in crate::partition) fn due(
 pub(in crate::partition) fn due_until(partition: PartitionId, at: RunningMs) -> KeyRange {
     let to = match at.0.checked_add(1) {
         Some(after) => key(partition, DUE, &after.to_be_bytes()),
-        None => key(partition, DUE + 1, &[]),
+        None => all_of(partition, DUE).1,
     };
     (key(partition, DUE, &[]), to)
 }

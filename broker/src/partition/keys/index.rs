@@ -3,9 +3,8 @@
 
 use ironhub_domain::ids::{IdentityId, ModuleId, PartitionId};
 
+use super::kind::*;
 use super::{KeyRange, key, split_identity};
-
-const INDEX: u8 = 0x60;
 
 fn start(partition: PartitionId, name: &str, value: &[u8]) -> Vec<u8> {
     key(partition, INDEX, &[name.as_bytes(), &[0], value, &[0]].concat())

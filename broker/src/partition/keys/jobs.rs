@@ -5,13 +5,11 @@ use ironhub_api::records::JobRow;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::job::{JobId, JobStatistics};
 
+use super::kind::*;
 use super::{Key, KeyRange, all_of, key, split_identity};
 
-const ROW: u8 = 0x50;
-const COUNTS: u8 = 0x51;
-
 fn start(partition: PartitionId, job: &JobId, end: u8) -> Vec<u8> {
-    key(partition, ROW, &[job.as_str().as_bytes(), &[end]].concat())
+    key(partition, JOB_ROW, &[job.as_str().as_bytes(), &[end]].concat())
 }
 
 /// The result of a job for one identity.
@@ -43,7 +41,7 @@ pub(in crate::partition) fn all_rows(
     partition: PartitionId,
     after: Option<(&JobId, &IdentityId)>,
 ) -> KeyRange {
-    let (first, end) = all_of(partition, ROW);
+    let (first, end) = all_of(partition, JOB_ROW);
     (after.map_or(first, |(job, identity)| row(partition, job, identity).successor()), end)
 }
 
@@ -75,12 +73,12 @@ pub(in crate::partition) fn of_row(key: &[u8]) -> Option<(JobId, IdentityId)> {
 
 /// The counters of a job.
 pub(in crate::partition) fn counts(partition: PartitionId, job: &JobId) -> Key<JobStatistics> {
-    Key::new(key(partition, COUNTS, job.as_str().as_bytes()))
+    Key::new(key(partition, JOB_COUNTS, job.as_str().as_bytes()))
 }
 
 /// The key range of the counters of all jobs after `after`.
 pub(in crate::partition) fn all_counts(partition: PartitionId, after: Option<&JobId>) -> KeyRange {
-    let (first, end) = all_of(partition, COUNTS);
+    let (first, end) = all_of(partition, JOB_COUNTS);
     (after.map_or(first, |after| counts(partition, after).successor()), end)
 }
 

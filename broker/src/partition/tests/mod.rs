@@ -9,6 +9,7 @@ mod notices;
 mod positions;
 mod registry;
 mod schema;
+mod splits;
 mod twins;
 
 use std::sync::Arc;
@@ -83,7 +84,7 @@ fn run_in_system(store: &MemoryStore, commands: &[Command]) -> Vec<Outcome> {
     let group = records::SYSTEM.group();
     let commands: Vec<_> = commands.iter().map(commands::encode).collect();
     let context = ApplyContext { group, index: 1, term: 1, commands_version: 1 };
-    let mut machine = PartitionMachine::new(group, Watermarks::new(0));
+    let mut machine = PartitionMachine::new(group, Watermarks::default());
     let mut tx = StateTx::new(store, group);
     let outcomes = machine.apply(context, &commands, &mut tx).unwrap();
     store.write(&tx.into_changes()).unwrap();
@@ -131,7 +132,7 @@ impl Rig {
 
     /// Starts with the data of an existing store, like a node.
     pub(crate) fn over(store: Arc<MemoryStore>) -> Self {
-        let watermarks = Watermarks::new(1);
+        let watermarks = Watermarks::default();
         let mut machine = PartitionMachine::new(PARTITION.group(), watermarks.clone());
         machine.reload(PARTITION.group(), &*store).unwrap();
         Self { store, machine, watermarks, index: 0 }
@@ -177,7 +178,7 @@ impl Rig {
     }
 
     pub(crate) fn reader_of(&self, stream: Stream) -> EventReader {
-        let watermark = self.watermarks.subscribe(PARTITION, stream).unwrap();
+        let watermark = self.watermarks.subscribe(PARTITION, stream);
         EventReader::new(self.store.clone(), PARTITION, stream, watermark)
     }
 

@@ -22,7 +22,7 @@ const HEADER: &str = "\
 //
 // In the log, a command is one byte with the number of its variant, followed by the content of the variant. The variants
 // of JobCommand take the place of `Job`. A `Blob` that deletes data has the number 97, and a `PutDocument` with the list of
-// nodes 98, because a full disk accepts these. Batches of events (1) and bundles (3) are described in
+// nodes or the layout 98, because a full disk accepts these. Batches of events (1) and bundles (3) are described in
 // broker/src/partition/commands.rs. Bodies of documents, tokens and calls between nodes are a message with the listed type in field 1.
 
 ";
@@ -30,6 +30,8 @@ const HEADER: &str = "\
 fn build_schema() -> Schema {
     let mut schema = Schema::default();
     schema.add_root::<Command>("command");
+    schema.add_root::<ironhub_api::commands::SplitStep>("command of a split");
+    schema.add_root::<ironhub_domain::partition::PartitionLayout>("body of the layout document");
     records::describe(&mut schema);
     schema.add_root::<Job>("body of a job document");
     schema.add_root::<TransferJob>("body of an import or export document");

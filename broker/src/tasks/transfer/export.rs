@@ -22,6 +22,11 @@ pub(super) async fn run(
     (container, blob): (&SasContainer, &str),
     without_keys: bool,
 ) -> Result<(), Stop> {
+    // Each split would make it start again.
+    while work.router.layout().next_split().is_some() {
+        work.wait().await?;
+    }
+    let partitions = work.router.partitions();
     let name = blob_name(blob)?;
     let configurations = match &job.request.configurations {
         Some(blob) => Some((super::configurations::export(work, container, blob).await?, blob)),
@@ -32,7 +37,7 @@ pub(super) async fn run(
     let mut done = 0;
     let mut devices_done = 0;
     let mut reported = Instant::now();
-    for partition in PartitionId::devices(work.router.partitions()) {
+    for partition in PartitionId::devices(partitions) {
         let mut page = work.router.call(ReadEntries { partition, after: None }).await?;
         while !page.entries.is_empty() {
             let (text, count) = lines(&page.entries, without_keys);
@@ -58,6 +63,10 @@ pub(super) async fn run(
                 work.advance(job.id.as_str(), event).await?;
             }
         }
+    }
+    work.router.wait_for_facts().await?;
+    if work.router.partitions() != partitions {
+        return Err(Stop::Interrupted);
     }
     let mut configurations_done = 0;
     if let Some(((writer, count), blob)) = configurations {

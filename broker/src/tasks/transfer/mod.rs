@@ -39,7 +39,7 @@ const ATTEMPTS_MAX: u32 = 6;
 /// The reason why a job stops.
 #[derive(Debug, thiserror::Error)]
 enum Stop {
-    /// This node is shutting down or is no longer the leader. The job continues later, possibly on another node.
+    /// This node is shutting down or is no longer the leader, or devices have moved. The job continues later, possibly on another node.
     #[error("interrupted")]
     Interrupted,
     /// A partition has no leader now. The job fails if that happens again and again.
@@ -101,7 +101,7 @@ impl Work {
             }
         };
         *attempts += 1;
-        let may_retry = *attempts < ATTEMPTS_MAX && self.router.has_other_nodes();
+        let may_retry = *attempts < ATTEMPTS_MAX && self.router.may_move();
         let continues = |outcome: &Result<(), Stop>| match outcome {
             Err(Stop::Interrupted) => true,
             Err(Stop::Unavailable(_)) => may_retry,

@@ -62,6 +62,30 @@ groups:
           summary: The hub {{ $labels.job }} is too full to replace a lost node
           description: The other nodes have no room for its replicas.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/no-spare-room.md
+      - alert: IronhubTooFewPartitions
+        expr: max by (job) (ironhub_cluster_doubling_due) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The hub {{ $labels.job }} has outgrown its partitions
+          description: Partitions are too large, or too few for the nodes.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/too-few-partitions.md
+      - alert: IronhubDoublingSlow
+        expr: max by (job) (ironhub_cluster_splits_remaining) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The hub {{ $labels.job }} has been doubling its partitions for a long time
+          description: It probably waits for a consumer group or for a node.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/doubling-slow.md
+      - alert: IronhubUpgradeNotFinalized
+        expr: max by (job) (ironhub_cluster_upgrade_open) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: The hub {{ $labels.job }} does not use the version of its programs
+          description: An upgrade is neither finalized nor rolled back.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/upgrade-not-finalized.md
       - alert: IronhubReplicaBehind
         expr: max by (job) (ironhub_raft_lag_entries) > 10000
         for: 10m

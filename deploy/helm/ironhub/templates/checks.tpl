@@ -87,7 +87,7 @@
 {{- $nodeKeys := splitList " " (include "ironhub.nodeKeys" $) -}}
 {{- range $key, $_ := include "ironhub.flat" (list .nodeSettings "" "text") | fromJson -}}
 {{- if and (hasPrefix "cluster." $key) (not (has $key $nodeKeys)) -}}
-{{- fail (printf "nodeSettings.%s: the chart sets the cluster options itself, except for cluster.isolation_seconds" $key) -}}
+{{- fail (printf "nodeSettings.%s: the chart sets the cluster options itself, except for cluster.isolation_seconds and cluster.auto_finalize" $key) -}}
 {{- else if not (has $key $nodeKeys) -}}
 {{- fail (printf "nodeSettings.%s: not a setting of the nodes; see docs/reference/settings.md, and use settings for those of the hub" $key) -}}
 {{- end -}}
@@ -137,7 +137,7 @@ existing claims, and the job of an earlier attempt, to which the claim of the fi
 
 {{/* Settings of the nodes that the chart does not set itself. The nodes would ignore variables with other names. */}}
 {{- define "ironhub.nodeKeys" -}}
-workers sync_interval_ms console.hostname console.oidc.client_secret cluster.isolation_seconds limits.connections limits.connections_per_device limits.pending_per_address limits.disconnects_per_second limits.handshake_seconds limits.passivate_seconds limits.memory_bytes limits.disk_reserve_bytes limits.log_bytes upload.storage upload.key_id upload.key outbound.allow outbound.ca_file traces.endpoint traces.per_second
+workers sync_interval_ms console.hostname console.oidc.client_secret cluster.isolation_seconds cluster.auto_finalize limits.connections limits.connections_per_device limits.pending_per_address limits.disconnects_per_second limits.handshake_seconds limits.passivate_seconds limits.memory_bytes limits.disk_reserve_bytes limits.log_bytes upload.storage upload.key_id upload.key outbound.allow outbound.ca_file traces.endpoint traces.per_second
 {{- end }}
 
 {{/* Arguments: the root context, and the existing StatefulSet. */}}
@@ -157,7 +157,7 @@ workers sync_interval_ms console.hostname console.oidc.client_secret cluster.iso
 {{- fail (printf "hostname: only a hub with one node can change its host name %s" .value) -}}
 {{- end -}}
 {{- if and (eq .name "IRONHUB_HUB_PARTITIONS") (ne .value (toString $root.Values.partitions)) -}}
-{{- fail (printf "partitions: the hub was created with %s partitions, which cannot be changed" .value) -}}
+{{- fail (printf "partitions: the hub was created with %s partitions, which cannot be changed; set doublePartitionsTo instead" .value) -}}
 {{- end -}}
 {{- end -}}
 {{- $claims := $existing.spec.volumeClaimTemplates | default list -}}

@@ -20,29 +20,21 @@ spec:
     spec:
       {{- include "ironhub.clientPod" (list . "settings" (include "ironhub.applySettings" .) (list (include "ironhub.settings" . | trim))) | nindent 6 }}
 {{- end }}
-{{- with .Values.loadTest }}
-{{- if and .enabled (not $.Values.restore.enabled) }}
+{{- if and .Values.doublePartitionsTo (not .Values.restore.enabled) }}
 ---
 apiVersion: batch/v1
 kind: Job
 metadata:
-  {{- include "ironhub.metadata" (list $ "-load-test" (dict "annotations" $hook)) | nindent 2 }}
+  {{- include "ironhub.metadata" (list . "-double" (dict "annotations" $hook)) | nindent 2 }}
 spec:
-  backoffLimit: 0
+  backoffLimit: 3
   template:
     metadata:
       labels:
-        {{- include "ironhub.selector" $ | nindent 8 }}
-        app.kubernetes.io/component: load-test
+        {{- include "ironhub.selector" . | nindent 8 }}
+        app.kubernetes.io/component: double
     spec:
-      {{- include "ironhub.clientPod" (list $ "load-test" (include "ironhub.loadTest" $) list) | nindent 6 }}
-{{- end }}
-{{- end }}
-
-{{- define "ironhub.loadTest" -}}
-exec ironhub-loadtest d2c --tls --create --reconnect --data-dir /tmp/hub --host "$address" \
-  --server-name {{ include "ironhub.hostname" . }} --devices {{ .Values.loadTest.devices }} \
-  --rate {{ int .Values.loadTest.messagesPerSecond }} --duration {{ int .Values.loadTest.seconds }}
+      {{- include "ironhub.clientPod" (list . "double" (printf "exec ironhub partition double --to %d" (int .Values.doublePartitionsTo)) list) | nindent 6 }}
 {{- end }}
 
 {{/* The settings as a configuration file. */}}

@@ -152,18 +152,20 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 async fn query(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
-    let (item_type, partitions) = match kind {
-        Individual => ("Enrollment", router.partitions()),
-        Group => ("EnrollmentGroup", 1),
-    };
-    pages::answer(call, item_type, partitions, |Slice { partition, after, max }| async move {
-        let partition = if kind == Individual { partition } else { PartitionId::System };
-        let (views, last) = router.call(ListEnrollments { partition, after, max }).await?;
-        Ok((
-            views.iter().map(|view| to_json(view, Secrets::Omit, router).to_string()).collect(),
-            last,
-        ))
-    })
+    let item_type = if kind == Individual { "Enrollment" } else { "EnrollmentGroup" };
+    pages::answer(
+        call,
+        item_type,
+        kind == Individual,
+        |Slice { partition, after, max }| async move {
+            let partition = if kind == Individual { partition } else { PartitionId::System };
+            let (views, last) = router.call(ListEnrollments { partition, after, max }).await?;
+            Ok((
+                views.iter().map(|view| to_json(view, Secrets::Omit, router).to_string()).collect(),
+                last,
+            ))
+        },
+    )
     .await
 }
 

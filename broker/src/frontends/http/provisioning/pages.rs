@@ -8,6 +8,7 @@ use ironhub_domain::provisioning::service_api::check_query;
 
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::list_position::ListPosition;
 use crate::frontends::http::operation::Call;
 use crate::frontends::http::service::request::json_text;
 
@@ -32,7 +33,7 @@ pub(super) struct Slice {
 pub(super) async fn answer<F>(
     call: Call<'_>,
     item_type: &'static str,
-    partitions: u32,
+    is_partitioned: bool,
     read: impl Fn(Slice) -> F,
 ) -> Result<Reply, HttpError>
 where
@@ -40,25 +41,33 @@ where
 {
     check_query(&body::read(call.body, JSON_BODY_BYTES_MAX).await?)?;
     let max = read_size(&call.head.headers)?;
-    let (mut partition, mut after) = read_continuation(&call.head.headers)?;
-    let mut items: Vec<String> = Vec::new();
-    while partition.exists(partitions)
-        && items.len() < max
-        && items.iter().map(String::len).sum::<usize>() < BYTES_MAX
-    {
-        let (found, last) = read(Slice { partition, after, max: max - items.len() }).await?;
-        items.extend(found);
-        after = last;
-        if after.is_none() {
-            partition = partition.next();
-        }
-    }
+    let router = &call.context.router;
+    let token = call.head.headers.get(CONTINUATION).filter(|token| !token.is_empty());
+    let token = token.map(|token| token.to_str().unwrap_or_default());
+    let (items, next) = router
+        .repeat_after_split(|| async {
+            let mut at = ListPosition::parse(token, is_partitioned, router)?;
+            let mut items: Vec<String> = Vec::new();
+            while at.has_more()
+                && items.len() < max
+                && items.iter().map(String::len).sum::<usize>() < BYTES_MAX
+            {
+                let (found, last) = read(Slice {
+                    partition: at.partition,
+                    after: at.after.take(),
+                    max: max - items.len(),
+                })
+                .await?;
+                items.extend(found);
+                at.advance(last);
+            }
+            Ok((items, at.to_token()))
+        })
+        .await?;
     let mut reply = json_text(format!("[{}]", items.join(",")));
     reply.headers_mut().insert(ITEM_TYPE, HeaderValue::from_static(item_type));
     // With an empty header, the C# SDK would start again.
-    if partition.exists(partitions)
-        && let Ok(token) = format!("{partition}-{}", hex::encode(after.unwrap_or_default())).parse()
-    {
+    if let Some(Ok(token)) = next.map(|token| token.parse()) {
         reply.headers_mut().insert(CONTINUATION, token);
     }
     Ok(reply)
@@ -72,19 +81,4 @@ fn read_size(headers: &HeaderMap) -> Result<usize, HubError> {
         Some(size) => Ok(usize::try_from(size).map_or(ITEMS_MAX, |size| size.min(ITEMS_MAX))),
         None => Err(HubError::InvalidArgument("x-ms-max-item-count must be an integer".into())),
     }
-}
-
-fn read_continuation(headers: &HeaderMap) -> Result<(PartitionId, Option<String>), HubError> {
-    let Some(token) = headers.get(CONTINUATION).filter(|token| !token.is_empty()) else {
-        return Ok((PartitionId::Device(0), None));
-    };
-    let position = token.to_str().ok().and_then(|token| {
-        let (partition, after) = token.split_once('-')?;
-        let after = String::from_utf8(hex::decode(after).ok()?).ok()?;
-        Some((
-            PartitionId::Device(partition.parse().ok()?),
-            Some(after).filter(|after| !after.is_empty()),
-        ))
-    });
-    position.ok_or_else(|| HubError::InvalidArgument("invalid continuation token".into()))
 }

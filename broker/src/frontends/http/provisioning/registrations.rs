@@ -63,23 +63,18 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let group = &call.matched.ids.first().map(|id| RegistrationId::new(id)).transpose()?;
-    let partitions = router.partitions();
-    pages::answer(
-        call,
-        "DeviceRegistration",
-        partitions,
-        |Slice { partition, after, max }| async move {
-            let request = ListRegistrations { partition, group: group.clone(), after, max };
-            let (found, last) = router.call(request).await?;
-            Ok((
-                found
-                    .iter()
-                    .map(|registration| json!(describe(registration, router)).to_string())
-                    .collect(),
-                last,
-            ))
-        },
-    )
+
+    pages::answer(call, "DeviceRegistration", true, |Slice { partition, after, max }| async move {
+        let request = ListRegistrations { partition, group: group.clone(), after, max };
+        let (found, last) = router.call(request).await?;
+        Ok((
+            found
+                .iter()
+                .map(|registration| json!(describe(registration, router)).to_string())
+                .collect(),
+            last,
+        ))
+    })
     .await
 }
 

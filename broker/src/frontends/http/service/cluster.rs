@@ -5,12 +5,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ironhub_api::replies::backups::{BackupList, NewBackup};
 use ironhub_api::replies::cluster::{
-    ClusterStatus, FileVerification, Rebalancing, Removal, ReplicaComparison,
+    ClusterStatus, FileVerification, Finalization, Rebalancing, Removal, ReplicaComparison,
 };
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
 use ironhub_api::replies::keys::KeyStatus;
 use ironhub_api::replies::status::{Monitoring, StatusHistory};
 use ironhub_api::requests::nodes::CloseConnections;
+use ironhub_api::requests::splits::BeginDoubling;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::device_log::Selection;
@@ -52,6 +53,8 @@ pub trait ClusterControl: Send + Sync + 'static {
     fn hub_id(&self) -> String;
     /// The nodes and partitions.
     async fn status(&self) -> ClusterStatus;
+    /// Lets the hub work with the version that all its nodes have.
+    async fn finalize(&self) -> Result<Finalization, HubError>;
     /// Begins or cancels a removal of nodes, or the moves of replicas.
     async fn resize(&self, change: Resize) -> Result<Removal, HubError>;
     /// Hands the leaderships of a node over and keeps them away, or ends that. A node that `stops` also gets its turn.
@@ -139,6 +142,23 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Remove all nodes with a higher id, and cancel the removal of the others", OBJECT)
     .query(&[("force", "Text")])
     .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/double/{}"], "double_partitions", ACCESS, |call| {
+        Box::pin(double(call))
+    })
+    .role(Role::Owner)
+    .doc(
+        "Begin to double the device partitions to this number, unless the hub has that many",
+        OBJECT,
+    )
+    .query(&[("force", "Text")])
+    .changes(Subject::Hub),
+    Operation::new("POST", &["cluster/finalize"], "finalize_upgrade", ACCESS, |call| {
+        Box::pin(finalize(call))
+    })
+    .role(Role::Owner)
+    .at_leader()
+    .doc("Enable the version that all nodes have, and rule out a rollback", OBJECT)
+    .changes(Subject::Hub),
     Operation::new("POST", &["cluster/moves/pause"], "pause_moves", ACCESS, |call| {
         Box::pin(change(call, Resize::PauseMoves(true)))
     })
@@ -225,6 +245,16 @@ async fn resize(call: Call<'_>) -> Result<Reply, HttpError> {
 
 async fn change(call: Call<'_>, change: Resize) -> Result<Reply, HttpError> {
     typed_reply(&cluster(&call)?.resize(change).await?)
+}
+
+async fn double(call: Call<'_>) -> Result<Reply, HttpError> {
+    let count = number("the new number of partitions", call.id())?;
+    call.context.router.call(BeginDoubling { count, is_forced: has_flag(&call, FORCE) }).await?;
+    Ok(json_reply(&json!({})))
+}
+
+async fn finalize(call: Call<'_>) -> Result<Reply, HttpError> {
+    typed_reply(&cluster(&call)?.finalize().await?)
 }
 
 async fn rebalance(call: Call<'_>) -> Result<Reply, HttpError> {

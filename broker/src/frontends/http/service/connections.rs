@@ -4,13 +4,13 @@ use ironhub_api::replies::identities::{Connection, ConnectionPage, DisconnectRes
 use ironhub_api::requests::connections::{
     ConnectionView, Disconnect, GetConnections, ListConnections,
 };
-use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
-use ironhub_domain::ids::{DeviceId, PartitionId};
+use ironhub_domain::ids::DeviceId;
 
 use super::devices::top;
 use super::request::{parameter, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
+use crate::frontends::http::list_position::ListPosition;
 use crate::frontends::http::operation::{
     Call, Device, Json, OBJECT, Operation, Path, Policy, READ, Subject, WRITE,
 };
@@ -50,33 +50,25 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let top = top(call.head.uri.query().unwrap_or_default())?;
-    let (mut partition, mut after) = match parameter(call.head, "continuation") {
-        None => (PartitionId::Device(0), None),
-        Some(text) => parse_continuation(&text)
-            .ok_or_else(|| HubError::InvalidArgument("invalid continuation token".into()))?,
-    };
-    let mut connections = Vec::new();
-    while partition.exists(router.partitions()) && connections.len() < top {
-        let max = top - connections.len();
-        let page = router.call(ListConnections { partition, after, max }).await?;
-        connections.extend(page.connections.iter().map(describe));
-        after = page.last;
-        if after.is_none() {
-            partition = partition.next();
+    let token = parameter(call.head, "continuation");
+    let page = router.repeat_after_split(|| async {
+        let mut at = ListPosition::parse(token.as_deref(), true, router)?;
+        let mut connections = Vec::new();
+        while at.has_more() && connections.len() < top {
+            let after = at.after.as_deref().map(DeviceId::new).transpose()?;
+            let page = router
+                .call(ListConnections {
+                    partition: at.partition,
+                    after,
+                    max: top - connections.len(),
+                })
+                .await?;
+            connections.extend(page.connections.iter().map(describe));
+            at.advance(page.last.as_ref().map(ToString::to_string));
         }
-    }
-    let after = after.as_ref().map_or("", DeviceId::as_str);
-    // Without characters that a client would have to encode.
-    let next = format!("{partition}-{}", hex::encode(after));
-    let next = partition.exists(router.partitions()).then_some(next);
-    typed_reply(&ConnectionPage { connections, continuation: next })
-}
-
-fn parse_continuation(text: &str) -> Option<(PartitionId, Option<DeviceId>)> {
-    let (partition, after) = text.split_once('-')?;
-    let after = String::from_utf8(hex::decode(after).ok()?).ok()?;
-    let after = if after.is_empty() { None } else { Some(DeviceId::new(&after).ok()?) };
-    Some((PartitionId::Device(partition.parse().ok()?), after))
+        Ok(ConnectionPage { connections, continuation: at.to_token() })
+    });
+    typed_reply(&page.await?)
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {

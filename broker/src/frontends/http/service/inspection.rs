@@ -11,6 +11,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::{DeviceId, PartitionId};
+use ironhub_domain::partition::KeyHash;
 use ironhub_domain::time::UnixMs;
 
 use super::devices::top;
@@ -76,8 +77,8 @@ async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
         before: read(&call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)?,
         max: top(call.head.uri.query().unwrap_or_default())?.min(MESSAGES_MAX),
     };
-    let partitions = match search.device.as_ref().map(|device| router.partition_of(device)) {
-        Some(partition) => vec![partition],
+    let partitions = match &search.device {
+        Some(device) => router.layout().list_history(KeyHash::of(device.as_str())),
         None => PartitionId::devices(router.partitions()).collect(),
     };
     let mut results = stream::iter(partitions)
@@ -109,9 +110,21 @@ async fn trace(call: Call<'_>) -> Result<Reply, HttpError> {
     let name = call.name();
     let not_found = || HttpError::not_found("message", name);
     let key = MessageKey::parse(name).ok_or_else(not_found)?;
-    let trace =
-        call.context.router.call(TraceMessage { device: call.identity()?.device, key }).await?;
-    typed_reply(&trace.ok_or_else(not_found)?.0)
+    let (router, device) = (&call.context.router, call.identity()?.device);
+    // The message may be from before a split.
+    let mut found = None;
+    for partition in router.layout().list_history(KeyHash::of(device.as_str())) {
+        let Some(Json(trace)) =
+            router.call(TraceMessage { device: device.clone(), key, partition }).await?
+        else {
+            continue;
+        };
+        if trace.destinations.iter().any(|destination| destination.sequence_number.is_some()) {
+            return typed_reply(&trace);
+        }
+        found.get_or_insert(trace);
+    }
+    typed_reply(&found.ok_or_else(not_found)?)
 }
 
 async fn list_queue(call: Call<'_>) -> Result<Reply, HttpError> {

@@ -13,7 +13,7 @@ use super::queue::{has_expired_lock, is_free};
 use super::repeats::DeliveredMessages;
 use crate::clock;
 use crate::defects::Defect;
-use crate::leader::actor::identities::Identities;
+use crate::leader::actor::identities::{Identities, report_unreadable};
 use crate::leader::actor::sessions::ActorSession;
 use crate::metrics::device as meters;
 
@@ -159,7 +159,7 @@ impl Flow {
         let queue = match identities.context().load_c2d_queue(&identity) {
             Ok(queue) => queue,
             Err(error) => {
-                tracing::error!(%error, "failed to read a C2D queue");
+                report_unreadable("a C2D queue", &error);
                 return Break(Step::Retry);
             }
         };

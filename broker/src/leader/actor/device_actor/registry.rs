@@ -12,6 +12,7 @@ use ironhub_domain::registry::{IfMatch, PutDevice, PutModule};
 use super::{Ctx, DeviceActor};
 use crate::clock::now;
 use crate::leader::actor::events::{lifecycle_event, put_event};
+use crate::leader::actor::identities::report_unreadable;
 use crate::leader::actor::login::{Proof, RegisteredCredentials};
 use crate::leader::actor::reply::Reply;
 use crate::leader::context::{Turn, unexpected_outcome};
@@ -138,7 +139,7 @@ impl DeviceActor {
         match self.identities.context().load_identity(self.identities.device_id()) {
             Ok(Some(identity)) => self.on_device_changed(Box::new(identity), ctx),
             Ok(None) => self.on_device_deleted(ctx),
-            Err(error) => tracing::error!(%error, "failed to read a device identity"),
+            Err(error) => report_unreadable("a device identity", &error),
         }
         self.identities.note_edge_hub_change();
         self.reload_modules(|_| true, ctx);
@@ -150,7 +151,7 @@ impl DeviceActor {
             match self.identities.load_module(module) {
                 Ok(identity) => self.on_module_changed(&identity, ctx),
                 Err(HubError::ModuleNotFound(_)) => self.on_module_deleted(module, ctx),
-                Err(error) => tracing::error!(%error, "failed to read a module identity"),
+                Err(error) => report_unreadable("a module identity", &error),
             }
         }
     }

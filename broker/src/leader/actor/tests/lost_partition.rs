@@ -1,10 +1,10 @@
 //! The hub works without a partition that has no leader.
 
 use ironhub_api::session::SessionStart;
-use ironhub_cluster::placement::partition_of;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::{DeviceId, PartitionId};
+use ironhub_domain::partition::KeyHash;
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
 use crate::hub::test_hub::{Disks, TestHub, run};
@@ -30,7 +30,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         let hub = TestHub::start_without(Some(LOST), &disks, HubSettings::default()).await;
         let mut refused = 0;
         for name in names {
-            let is_lost = partition_of(name.as_bytes(), 2) == LOST;
+            let is_lost = KeyHash::of(name.as_bytes()).partition(2) == LOST;
             refused += u32::from(is_lost);
             let identity = device_named(name);
             let client = hub.try_connect(&identity, SessionStart::None).await;
@@ -49,7 +49,7 @@ fn only_devices_of_a_partition_without_leader_are_refused() {
         assert!(is_refused(hub.leader.registry().list_identities(10, None).await));
         assert!(is_refused(hub.leader.queries().counts().await));
         let new = DeviceRequest::new(DeviceId::new("new1").unwrap());
-        let is_lost = partition_of(b"new1", 2) == LOST;
+        let is_lost = KeyHash::of("new1").partition(2) == LOST;
         assert_eq!(is_refused(hub.leader.registry().put(PutMode::Create, new).await), is_lost);
     });
 }

@@ -40,7 +40,7 @@ async fn put_routes(hub: &TestHub, routes: &[(&str, &str, &str)], fallback: bool
 fn events(hub: &TestHub, stream: u32) -> Vec<Event> {
     let context = hub.state.context(&device().device);
     let partition = context.id();
-    let watermark = hub.watermarks.subscribe(partition, Stream(stream)).unwrap();
+    let watermark = hub.watermarks.subscribe(partition, Stream(stream));
     let reader = EventReader::new(hub.store.clone(), partition, Stream(stream), watermark);
     reader.read(0, usize::MAX, 1000).unwrap()
 }

@@ -72,7 +72,10 @@ impl ConfigurationRun {
     }
 
     pub(crate) fn finish(self, identities: &Identities, result: Result<(), HubError>) {
-        if let Err(error) = &result {
+        // The next leader applies them.
+        if let Err(error) = &result
+            && !matches!(error, HubError::NoLeader { .. })
+        {
             tracing::warn!(device = %identities.device_id(), %error, "failed to apply configurations");
         }
         if let Some(reply) = self.reply {

@@ -12,7 +12,7 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::Command;
 use ironhub_domain::twin::{DesiredNotice, Twin};
 
-use super::identities::Identities;
+use super::identities::{Identities, report_unreadable};
 use super::per_identity::PerIdentity;
 use super::sessions::{ActorSession, SlowSession};
 
@@ -41,7 +41,7 @@ impl Twins {
         let mut twin = match identities.load_twin(session.module()) {
             Ok(twin) => twin,
             Err(error) => {
-                tracing::error!(%error, "a twin cannot be read");
+                report_unreadable("a twin", &error);
                 return Ok(());
             }
         };

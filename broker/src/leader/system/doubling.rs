@@ -1,0 +1,293 @@
+//! Leads a doubling through its phases. Its whole state is the layout, so the next system leader continues it.
+//!
+//! `node/replicas/founder.rs` creates the new partitions, and `leader/dispatch/splits.rs` moves the devices.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use ironhub_api::requests::inspection::GetPositions;
+use ironhub_api::requests::splits::{AwaitSessions, BeginSplit};
+use ironhub_api::wire;
+use ironhub_domain::HubError;
+use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::{
+    Doubling, DoublingPhase, PartitionLayout, Split, UnreadPartitions,
+};
+use ironhub_domain::registry::{IfMatch, PutMode};
+use tokio::time::{sleep, timeout};
+
+use super::{SystemRecords, stored_settings};
+use crate::partition::reader::hub_error;
+use crate::partition::records;
+
+/// Interval between two looks at the consumers.
+const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// Time for which all consumer groups must be complete.
+const STEADY_TIME: Duration = Duration::from_secs(1);
+/// The same if a node is down, this one has just begun to lead, or a group has left. Consumers may then be between two connections.
+const RECONNECT_TIME: Duration = Duration::from_secs(15);
+/// Time for which a doubling waits for a consumer group without receivers. Some SDKs find new partitions only at their start.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+/// Longest pause after a failed attempt, each of which interrupts the parent.
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+impl SystemRecords<'_> {
+    /// Changes the layout. It is in force on all nodes when this function returns, also if it was changed before.
+    pub(crate) async fn change_layout(
+        self,
+        change: impl FnOnce(&mut PartitionLayout) -> Result<(), HubError>,
+    ) -> Result<(), HubError> {
+        let _turn = self.leader.system()?.layout.lock().await;
+        let (before, etag) =
+            records::layout(self.leader.state.store()).map_err(hub_error)?.ok_or(HubError::Busy)?;
+        let mut layout = before.clone();
+        change(&mut layout)?;
+        if layout == before {
+            return self.leader.spread_facts().await;
+        }
+        let mode = etag.map_or(PutMode::Create, |etag| PutMode::Update(IfMatch::Tags(vec![etag])));
+        self.put_document(
+            DocumentKind::Layout,
+            records::LAYOUT_ID,
+            wire::encode(&layout).into(),
+            mode,
+        )
+        .await?;
+        if layout.phase() != before.phase() {
+            let partitions = layout.total();
+            match layout.phase() {
+                Some(phase) => tracing::info!(partitions, ?phase, "doubling the partitions"),
+                None => tracing::info!(partitions, "the partitions are doubled"),
+            }
+        }
+        Ok(())
+    }
+
+    async fn change_doubling(self, change: impl FnOnce(&mut Doubling)) -> Result<(), HubError> {
+        self.change_layout(|layout| layout.doubling.as_mut().map(change).ok_or(HubError::Busy))
+            .await
+    }
+
+    pub(in crate::leader) async fn end_split(
+        self,
+        split: Split,
+        failure: Option<String>,
+    ) -> Result<(), HubError> {
+        self.change_layout(|layout| {
+            if layout.next_split() == Some(split) && let Some(doubling) = &mut layout.doubling {
+                layout.active += u32::from(failure.is_none());
+                doubling.failure = failure.unwrap_or_default();
+            } else if !layout.includes(split) {
+                return Err(HubError::InvalidArgument(format!(
+                    "the system partition was recovered from an older copy; run `ironhub partition double --force --to {}`",
+                    split.modulus
+                )));
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    /// Carries out each doubling, until dropped.
+    pub(in crate::leader) async fn follow_doublings(self) {
+        let state = &self.leader.state;
+        let mut is_interrupted = state.layout().doubling.is_some();
+        let mut pause = CHECK_EVERY;
+        loop {
+            state.wait_for_layout(|layout| layout.doubling.is_some()).await;
+            let layout = state.facts().layout.load_full();
+            let result = match (layout.phase(), layout.next_split()) {
+                (_, Some(split)) => self.split(split).await,
+                (Some(DoublingPhase::Splitting), None) => self.finish(layout.total()).await,
+                _ => self.wait_for_consumers(is_interrupted).await,
+            };
+            is_interrupted = result.is_err();
+            pause = match &result {
+                Err(HubError::OutcomeUnknown) => (2 * pause).min(RETRY_PAUSE_MAX),
+                _ => CHECK_EVERY,
+            };
+            if let Err(error) = result {
+                tracing::debug!(%error, "a step of the doubling has failed; it will be retried");
+                sleep(pause).await;
+            }
+        }
+    }
+
+    /// Begins while the partitions are created, so that it knows the consumers that the operator restarts early.
+    async fn wait_for_consumers(self, is_interrupted: bool) -> Result<(), HubError> {
+        let mut consumers = Consumers::default();
+        let mut complete_since = Instant::now();
+        loop {
+            let layout = self.leader.facts().layout.load_full();
+            let Some(doubling) = layout
+                .doubling
+                .as_ref()
+                .filter(|doubling| doubling.phase != DoublingPhase::Splitting)
+            else {
+                return Ok(());
+            };
+            let (reading, is_certain) = self.list_readers().await;
+            let unread =
+                consumers.find_unread(&doubling.unread, &reading, layout.active, Instant::now());
+            if !unread.is_empty() {
+                complete_since = Instant::now();
+            }
+            let patience = if is_certain && !is_interrupted { STEADY_TIME } else { RECONNECT_TIME };
+            if doubling.phase == DoublingPhase::Waiting
+                && (doubling.is_forced || complete_since.elapsed() >= patience)
+            {
+                return self
+                    .change_doubling(|doubling| {
+                        (doubling.phase, doubling.unread) = (DoublingPhase::Splitting, Vec::new())
+                    })
+                    .await;
+            } else if unread != doubling.unread {
+                self.change_doubling(|doubling| doubling.unread = unread).await?;
+            }
+            sleep(CHECK_EVERY).await;
+        }
+    }
+
+    /// Also returns whether all nodes have answered, and each group that they remember has a receiver.
+    async fn list_readers(self) -> (Readers, bool) {
+        let endpoints = self.leader.inspector().list_endpoints();
+        let nodes = self.leader.call_nodes(|node| GetPositions { node, partition: None }).await;
+        let mut reading = Readers::new();
+        // The hub's own deliveries have no group, and find new partitions themselves.
+        for position in
+            nodes.replies.into_values().flatten().filter(|position| !position.group.is_empty())
+        {
+            if let Some((endpoint, ..)) =
+                endpoints.iter().find(|(_, stream, _)| *stream == position.stream)
+            {
+                reading
+                    .entry((endpoint.clone(), position.group))
+                    .or_default()
+                    .extend((position.readers > 0).then_some(position.partition));
+            }
+        }
+        let known = reading.len();
+        reading.retain(|_, partitions| !partitions.is_empty());
+        let is_certain = nodes.missing.is_empty() && reading.len() == known;
+        (reading, is_certain)
+    }
+
+    /// One attempt. Returns when the sessions of both partitions work again, so that only one partition waits at a time. The error is
+    /// `OutcomeUnknown` if the parent was interrupted in vain.
+    async fn split(self, split: Split) -> Result<(), HubError> {
+        let state = &self.leader.state;
+        self.wait_for_sessions(split).await?;
+        let before = state.links.leaders.get(split.parent).map(|target| target.term);
+        self.leader.call(BeginSplit { split }).await?;
+        let is_back = state
+            .links
+            .leaders
+            .wait_for(split.parent, |target| target.map(|target| target.term) > before);
+        let _ = timeout(RETRY_PAUSE_MAX, is_back).await;
+        if !state.layout().includes(split) {
+            return Err(HubError::OutcomeUnknown);
+        }
+        self.wait_for_sessions(split).await
+    }
+
+    async fn wait_for_sessions(self, split: Split) -> Result<(), HubError> {
+        self.leader.call(AwaitSessions { partition: split.parent }).await?;
+        self.leader.call(AwaitSessions { partition: split.child() }).await
+    }
+
+    async fn finish(self, count: u32) -> Result<(), HubError> {
+        // A parent answers only after its deletion, and backups rely on that.
+        self.leader.call_partitions(|partition| AwaitSessions { partition }).await?;
+        let (mut settings, etag) = self.settings()?;
+        settings.partitions = count;
+        let mode = PutMode::Update(IfMatch::Tags(vec![etag]));
+        self.put_document(
+            DocumentKind::Settings,
+            stored_settings::ID,
+            settings.to_json().to_string().into(),
+            mode,
+        )
+        .await?;
+        self.change_layout(|layout| {
+            layout.doubling = None;
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// The name of an event log, and a consumer group.
+type ReaderKey = (String, String);
+/// The partitions that have a receiver.
+type Readers = BTreeMap<ReaderKey, BTreeSet<PartitionId>>;
+
+/// The new partitions that each consumer group must read, and the last time at which it had any receiver.
+#[derive(Default)]
+struct Consumers(BTreeMap<ReaderKey, (BTreeSet<PartitionId>, Instant)>);
+
+impl Consumers {
+    /// `stored` is the last result, which may be from another node. `parents` is the number of partitions before the doubling.
+    fn find_unread(
+        &mut self,
+        stored: &[UnreadPartitions],
+        reading: &Readers,
+        parents: u32,
+        now: Instant,
+    ) -> Vec<UnreadPartitions> {
+        for UnreadPartitions { endpoint, consumer_group, partitions } in stored.iter().cloned() {
+            self.0
+                .entry((endpoint, consumer_group))
+                .or_insert((BTreeSet::from_iter(partitions), now));
+        }
+        for (key, partitions) in reading {
+            let (needed, seen) = self.0.entry(key.clone()).or_insert((BTreeSet::new(), now));
+            let old = partitions.iter().filter(|partition| partition.exists(parents));
+            needed.extend(old.map(|&parent| Split { parent, modulus: 2 * parents }.child()));
+            *seen = now;
+        }
+        self.0.retain(|_, (_, seen)| now - *seen < RESTART_TIME);
+        let all = self.0.iter().map(|(key, (needed, _))| UnreadPartitions {
+            endpoint: key.0.clone(),
+            consumer_group: key.1.clone(),
+            partitions: Vec::from_iter(needed - reading.get(key).unwrap_or(&BTreeSet::new())),
+        });
+        all.filter(|unread| !unread.partitions.is_empty()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each step has the second, the partitions that one group reads of 4 → 8, and those for which the doubling then waits.
+    fn check(steps: &[(u64, &[u32], &[u32])]) {
+        let (mut consumers, mut stored, start) = (Consumers::default(), Vec::new(), Instant::now());
+        for (second, read, expected) in steps {
+            let read = BTreeSet::from_iter(read.iter().copied().map(PartitionId::Device));
+            let reading =
+                Readers::from_iter((!read.is_empty()).then(|| (ReaderKey::default(), read)));
+            stored =
+                consumers.find_unread(&stored, &reading, 4, start + Duration::from_secs(*second));
+            let unread =
+                stored.iter().flat_map(|unread| &unread.partitions).flat_map(|id| id.number());
+            assert_eq!(Vec::from_iter(unread), *expected, "at {second} s");
+        }
+    }
+
+    #[test]
+    fn a_group_must_read_the_children_of_its_partitions_also_after_a_restart() {
+        check(&[
+            (0, &[0, 2], &[4, 6]),
+            (50, &[], &[4, 6]),
+            (55, &[4], &[6]),
+            (200, &[4], &[6]),
+            (201, &[4, 6], &[]),
+        ]);
+    }
+
+    #[test]
+    fn a_group_that_has_stopped_is_forgotten() {
+        check(&[(0, &[1], &[5]), (59, &[], &[5]), (60, &[], &[]), (61, &[], &[])]);
+    }
+}
