@@ -95,7 +95,8 @@ def check_telemetry(requests, events):
             sent[request["key"]].add(request["value"])
             if request["outcome"] == OK:
                 acknowledged[request["key"]].add(request["value"])
-    for partition, found in events.items():
+    # After a doubling, the later messages of a device are in a partition with a higher number.
+    for partition, found in sorted(events.items(), key=lambda item: int(item[0])):
         numbers = [number for number, _, _ in found]
         if numbers != list(range(len(numbers))):
             problems.append(f"partition {partition} has gaps or repeated sequence numbers")

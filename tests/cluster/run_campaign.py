@@ -103,9 +103,9 @@ class Campaign:
 
         return until(sample, lambda: f"balanced leaders instead of {self.cluster.count_leaders()}", 120)
 
-    def inject(self, fault, is_long=False, faults=0):
+    def inject(self, fault, is_long=False, faults=0, choose=choose):
         """Injects a fault, ends it, and waits until the cluster is whole and serves all devices. `faults` is the total for the
-        progress bar."""
+        progress bar. `choose` returns the machine."""
         shares = self.wait_for_shares()
         machine = choose(self.cluster, self.random)
         stopped = {NODE: [machine], HUB: self.cluster.machines}.get(fault.outage, [])
@@ -196,6 +196,39 @@ class Campaign:
         }
         (self.cluster.directory / "report.json").write_text(json.dumps(report, indent=1))
         return report
+
+
+def summary(report):
+    """Returns the report as text."""
+    lines = [
+        f"{report['total']} faults in {report['runs']} runs: "
+        + ", ".join(f"{count} {kind}" for kind, count in report["faults"].items())
+    ]
+    lines += [
+        f"{op}: " + ", ".join(f"{number} {outcome}" for outcome, number in outcomes.items())
+        for op, outcomes in report["requests"].items()
+    ]
+    lines += [
+        f"files: {report['files']['bytes'] / 1e6:.0f} MB uploaded, the largest with {report['files']['largest'] / 1e6:.0f} MB"
+    ]
+    lines += [
+        f"{kind}: devices on working nodes waited {times['median']} s for an acknowledgement, at most {times['maximum']} s"
+        for kind, times in report["waits"].items()
+    ]
+    shares, connections = report["shares"], report["connections"]
+    lines += [
+        f"node {number}: {leaders:.0%} of the leaders and {connected:.0%} of the connections on average, {last} leaders at the end"
+        for number, (leaders, connected, last) in enumerate(
+            zip(shares["leaders"], shares["connections"], report["leaders"]), 1
+        )
+    ]
+    lines += [
+        f"{shares['spread_faults']} faults began while each node led at least three quarters of its share",
+        f"{connections['devices']} devices were disconnected {connections['closed_by_lost_nodes']} times by lost nodes, and "
+        f"{connections['closed_by_working_nodes']} times by working nodes",
+    ]
+    lines += [f"PROBLEM: {problem}" for problem in report["problems"]]
+    return "\n".join([*lines, "passed" if report["passed"] else "FAILED"])
 
 
 def show(text, number=0, total=0):
