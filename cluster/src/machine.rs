@@ -98,6 +98,12 @@ pub trait StateMachine: Send + 'static {
         tx: &mut StateTx<'_>,
     ) -> Result<Vec<Self::Outcome>, ApplyError>;
 
+    /// Whether the command takes much longer to apply than to copy, for example because it reads rows. The engine applies few of
+    /// them at a time; see [`COSTLY_COMMANDS_FULL`](crate::partition::limits::COSTLY_COMMANDS_FULL).
+    fn is_costly(_command: &[u8]) -> bool {
+        true
+    }
+
     /// Whether the command deletes data. A node whose disk is nearly full accepts such commands and refuses all others.
     fn frees_space(_command: &[u8]) -> bool {
         false

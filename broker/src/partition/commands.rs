@@ -75,6 +75,11 @@ pub(super) fn is_append(command: &[u8]) -> bool {
     command.first() == Some(&APPEND_EVENTS)
 }
 
+/// Whether the command changes no record. A bundle begins with the length of its change.
+pub(super) fn has_only_events(command: &[u8]) -> bool {
+    is_append(command) || command.starts_with(&[BUNDLE, 0, 0, 0, 0])
+}
+
 /// Splits a batch of events into the data for numbering it and the encoded events. Returns `None` if it is too short.
 pub(super) fn split_append(command: &[u8]) -> Option<(NewBatch, &[u8])> {
     let (header, payload) = command.split_at_checked(APPEND_HEADER_BYTES)?;

@@ -225,6 +225,10 @@ impl StateMachine for PartitionMachine {
         Ok(outcomes)
     }
 
+    fn is_costly(command: &[u8]) -> bool {
+        !commands::has_only_events(command)
+    }
+
     fn frees_space(command: &[u8]) -> bool {
         frees_space(command)
     }

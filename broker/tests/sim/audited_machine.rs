@@ -128,6 +128,10 @@ pub struct AuditedMachine<A: Auditor> {
 impl<A: Auditor> StateMachine for AuditedMachine<A> {
     type Outcome = Outcome;
 
+    fn is_costly(command: &[u8]) -> bool {
+        PartitionMachine::is_costly(command)
+    }
+
     fn apply(
         &mut self,
         context: ApplyContext,

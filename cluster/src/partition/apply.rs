@@ -10,7 +10,7 @@ use super::batch;
 use super::defect::Defect;
 use super::error::{Fault, NodeError, ProposeError, ReplicaError};
 use super::group::Group;
-use super::limits::APPLY_BYTES_MAX;
+use super::limits::{APPLY_BYTES_MAX, COSTLY_COMMANDS_FULL};
 use super::membership::Membership;
 use super::output::Output;
 use super::record::Applied;
@@ -25,6 +25,8 @@ pub(crate) struct Batch<O, P> {
     answers: Vec<(P, Result<O, ProposeError>)>,
     /// The disk was full, so the proposers have already got `OutcomeUnknown`.
     is_answered: bool,
+    /// The number of costly commands.
+    costly: usize,
 }
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
@@ -33,15 +35,31 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         self.applied.index < self.committed && self.fetching.is_none() && self.stalled.is_none()
     }
 
-    /// Applies one round of committed entries. If the disk is full, the changes are kept for
-    /// [`retry_stalled`](Self::retry_stalled).
-    pub(super) fn apply_round(&mut self, out: &mut Output<M::Outcome, P, D>) -> Result<(), Fault> {
+    /// Whether entries are committed faster than they are applied. The replica then neither proposes nor stores new ones, so
+    /// that the backlog stays in the bounded queue of the leader, where it does not delay a successor.
+    pub(super) fn is_behind(&self) -> bool {
+        self.full_turn_bytes.is_some() && self.wants_apply()
+    }
+
+    /// Applies one round of committed entries, and returns the number of their costly commands. If the disk is full, the changes are
+    /// kept for [`retry_stalled`](Self::retry_stalled).
+    pub(super) fn apply_round(
+        &mut self,
+        out: &mut Output<M::Outcome, P, D>,
+    ) -> Result<usize, Fault> {
         let last = self.views.limit(self.committed, self.applied.index);
         let low = self.applied.index + 1;
         let high = last + 1;
-        let entries = self.raft.store().read(low, high, APPLY_BYTES_MAX)?;
+        // Entries beyond the turn would be read in vain, perhaps from the disk.
+        let bytes_max =
+            self.full_turn_bytes.map_or(APPLY_BYTES_MAX, |bytes| APPLY_BYTES_MAX.min(2 * bytes));
+        let entries = self.raft.store().read(low, high, bytes_max)?;
         let batch = self.run(&entries, out)?;
-        self.write(batch, out)
+        let (costly, index) = (batch.costly, batch.applied.index);
+        let done = entries.iter().take_while(|entry| entry.index <= index);
+        self.full_turn_bytes = (costly >= COSTLY_COMMANDS_FULL && index < last)
+            .then(|| done.map(|entry| entry.data.len() as u64).sum());
+        self.write(batch, out).map(|()| costly)
     }
 
     /// Retries the write of a batch that failed on a full disk.
@@ -64,13 +82,17 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let mut tx = StateTx::new(&*shared.state, self.id);
         let mut answers = Vec::new();
         let mut applied = self.applied.clone();
+        let mut costly = 0;
         for entry in entries {
+            if costly >= COSTLY_COMMANDS_FULL {
+                break;
+            }
             if entry.index != applied.index + 1 {
                 let what = format!("entry {} follows {} in the log", entry.index, applied.index);
                 return Err(ReplicaError::Inconsistent(what).into());
             }
             match entry.kind {
-                EntryKind::Normal => self.run_commands(entry, &mut tx, &mut answers)?,
+                EntryKind::Normal => costly += self.run_commands(entry, &mut tx, &mut answers)?,
                 // The other members of an orphaned group are lost, so old membership changes must not add them again.
                 EntryKind::ConfChange | EntryKind::ConfChangeV2
                     if self.shared.config.orphaned.contains(&self.id) => {}
@@ -84,15 +106,16 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         let mut changes = tx.into_changes();
         let applies_twice = self.defects().has(Defect::ApplyTwice);
         changes.push(if applies_twice { &self.applied } else { &applied }.put(self.id));
-        Ok(Batch { changes, applied, answers, is_answered: false })
+        Ok(Batch { changes, applied, answers, is_answered: false, costly })
     }
 
+    /// Returns the number of costly commands.
     fn run_commands(
         &mut self,
         entry: &LogEntry,
         tx: &mut StateTx<'_>,
         answers: &mut Vec<(P, Result<M::Outcome, ProposeError>)>,
-    ) -> Result<(), Fault> {
+    ) -> Result<usize, Fault> {
         let index = entry.index;
         let defects = self.defects();
         if batch::has_obsolete_format(&entry.data) {
@@ -111,7 +134,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             answers.push((reply, Err(ProposeError::Dropped)));
         });
         if batch.commands.is_empty() || index <= self.skipped_to {
-            return Ok(());
+            return Ok(0);
         }
         let context = ApplyContext {
             group: self.id,
@@ -132,7 +155,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if let Some(replies) = waiting {
             answers.extend(replies.into_iter().zip(outcomes.into_iter().map(Ok)));
         }
-        Ok(())
+        Ok(batch.commands.iter().filter(|command| M::is_costly(command)).count())
     }
 
     fn run_membership(

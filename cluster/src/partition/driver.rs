@@ -136,8 +136,7 @@ impl<M: StateMachine, T: Transport> Driver<M, T> {
                 crate::metrics::record_apply_round(now.elapsed().as_secs_f64() / applied as f64);
             }
             if let Some(ticks) = self.stopping
-                && !more
-                && (self.may_stop() || ticks >= STOP_TICKS_MAX)
+                && (!more && self.may_stop() || ticks >= STOP_TICKS_MAX)
             {
                 break;
             }

@@ -6,7 +6,7 @@
 //!
 //! Group commit: only one log write is in flight at a time, and commands are queued meanwhile. When the write finishes,
 //! the queued commands of each group become one log entry, and one write contains the entries of all groups. An idle
-//! engine writes a single command immediately.
+//! engine writes a single command immediately. [`limits`](super::limits) bounds entries, writes and polls, and groups take turns.
 //!
 //! [`poll`](super::poll) implements polling. [`replicas`](super::replicas) creates, removes and isolates replicas.
 
@@ -65,6 +65,8 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) is_gathering: bool,
     /// The slot at which the last log write was full.
     pub(super) first_unwritten: Option<usize>,
+    /// The slot whose turn to apply entries comes next, after a poll that was full.
+    pub(super) first_unapplied: Option<usize>,
     pub(super) next_token: u64,
     /// Slots whose log the next write removes.
     pub(super) removals: Vec<usize>,
@@ -114,6 +116,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             holds_writes: false,
             is_gathering: false,
             first_unwritten: None,
+            first_unapplied: None,
             next_token: 1,
             removals: Vec::new(),
             fatal: None,

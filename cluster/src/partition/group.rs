@@ -85,6 +85,8 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) announced: BTreeMap<u64, u64>,
     /// A batch that could not be written because the disk is full. It is retried with each tick.
     pub(super) stalled: Option<Batch<M::Outcome, P>>,
+    /// The bytes that the last turn has applied, if it was full and has left committed entries.
+    pub(super) full_turn_bytes: Option<u64>,
     /// A part of the state is damaged. A snapshot does not clear this, because it keeps most events. See [`damage`](super::damage).
     pub(super) is_damaged: bool,
     /// Set while the state is incomplete. Nothing is applied then, and the replica does not campaign.
@@ -149,6 +151,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             applied: plan.applied,
             flushed: 0,
             stalled: None,
+            full_turn_bytes: None,
             is_damaged: false,
             skipped_to: 0,
             has_just_persisted: false,
@@ -228,11 +231,12 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
         if self.proposals.queue_len() > 0
             && has_room
+            && !self.is_behind()
             && self.raft.raft.lead_transferee.is_none()
             && self.proposals.unapplied_bytes() < UNAPPLIED_BYTES_MAX
         {
             let version = self.shared.config.commands_version.get().min(M::COMMANDS_VERSION);
-            let entry = self.proposals.next_entry(version);
+            let entry = self.proposals.next_entry(version, M::is_costly);
             crate::metrics::count_entry(entry.replies.len());
             let bytes = entry.data.len();
             match self.raft.propose(Vec::new(), entry.data) {

@@ -57,6 +57,9 @@ pub const COMMAND_BYTES_MAX: usize = 4 << 20;
 pub const ENTRY_BYTES_FULL: usize = 1 << 20;
 /// Commands in one entry: bounds the work of one apply step.
 pub const ENTRY_COMMANDS_MAX: usize = 16_384;
+/// [Costly](crate::StateMachine::is_costly) commands that fill an entry, a group's turn to apply entries, and a poll. They take about
+/// 5 ms, so an overloaded node still answers heartbeats, and keeps its leaderships.
+pub const COSTLY_COMMANDS_FULL: usize = 256;
 /// Queued commands of one group.
 pub const GROUP_QUEUE_COMMANDS_MAX: usize = 32_768;
 /// Bytes of the queued commands of one group.

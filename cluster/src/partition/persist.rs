@@ -122,6 +122,15 @@ impl Persistence {
         self.unwritten.must_sync || self.writing.is_some()
     }
 
+    /// Whether the next write has no new term, and only acknowledgements of entries wait for it.
+    pub(super) fn may_delay_write(&self) -> bool {
+        let Unwritten { write, messages, .. } = &self.unwritten;
+        write.hard_state.is_none_or(|state| state.term == self.term)
+            && messages
+                .iter()
+                .all(|message| message.get_msg_type() == MessageType::MsgAppendResponse)
+    }
+
     pub(super) fn is_writing(&self) -> bool {
         self.writing.is_some()
     }

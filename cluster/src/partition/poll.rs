@@ -8,7 +8,7 @@ use super::defect::Defect;
 use super::engine::{Engine, InFlight};
 use super::error::{Fault, NodeError, ProposeError};
 use super::group::Group;
-use super::limits::{LOG_READ_BYTES_MAX, WRITE_BYTES_FULL};
+use super::limits::{COSTLY_COMMANDS_FULL, LOG_READ_BYTES_MAX, WRITE_BYTES_FULL};
 use super::output::{Output, WriteRequest, WriteToken};
 use crate::log::{GroupWrite, LogWrite};
 use crate::machine::{NodeId, StateMachine};
@@ -47,31 +47,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             if let Some(first) = self.first_unwritten.take() {
                 dirty.sort_unstable_by_key(|&slot| (slot < first, slot));
             }
-            self.begin_write(&dirty);
+            self.begin_write(&dirty, context.has_room);
         }
-        // A poll that starts a log write leaves applying to the next poll, so that the write starts as early as
-        // possible.
-        let may_apply = self.out.write.is_none();
-        for &slot in &dirty {
-            let has_more = self.with(slot, |group, out| {
-                if may_apply && context.has_room && group.wants_apply() {
-                    group.apply_round(out)?;
-                    out.applied += 1;
-                    group.observe_leadership(out);
-                }
-                group.trim_tail();
-                group.offer_snapshot();
-                Ok((group.has_more(), group.wants_apply()))
-            });
-            match has_more {
-                Some((true, _)) => self.mark_dirty(slot),
-                Some((false, true)) if context.has_room => self.mark_dirty(slot),
-                // An immediate poll could not apply the entries either.
-                Some((false, true)) => self.waiting_for_storage.push(slot),
-                Some((false, false)) | None => {}
-            }
-            self.list_later_work(slot);
-        }
+        self.apply_in_turns(dirty, context.has_room);
         self.attach_commits();
         self.out.has_unannounced_commits = !self.unannounced.is_empty();
         self.out.more = !self.dirty.is_empty();
@@ -86,6 +64,43 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         match self.fatal.take() {
             Some(error) => Err(error),
             None => Ok(std::mem::take(&mut self.out)),
+        }
+    }
+
+    /// Applies committed entries until the poll is full, and lists the groups that have work left.
+    fn apply_in_turns(&mut self, mut dirty: Vec<usize>, has_room: bool) {
+        // A poll that starts a log write leaves applying to the next poll, so that the write starts as early as
+        // possible.
+        let may_apply = has_room && self.out.write.is_none();
+        if let Some(first) = self.first_unapplied.take_if(|_| may_apply) {
+            dirty.sort_unstable_by_key(|&slot| (slot < first, slot));
+        }
+        let mut costly = 0;
+        for slot in dirty {
+            let has_turn = may_apply && costly < COSTLY_COMMANDS_FULL;
+            let has_more = self.with(slot, |group, out| {
+                // Its commands and its log write have waited, and may continue in the next poll.
+                let was_behind = has_turn && group.is_behind();
+                if has_turn && group.wants_apply() {
+                    costly += group.apply_round(out)?;
+                    out.applied += 1;
+                    group.observe_leadership(out);
+                }
+                group.trim_tail();
+                group.offer_snapshot();
+                Ok((was_behind || group.has_more(), group.wants_apply()))
+            });
+            if costly >= COSTLY_COMMANDS_FULL {
+                self.first_unapplied.get_or_insert(slot + 1);
+            }
+            match has_more {
+                Some((true, _)) => self.mark_dirty(slot),
+                Some((false, true)) if has_room => self.mark_dirty(slot),
+                // An immediate poll could not apply the entries either.
+                Some((false, true)) => self.waiting_for_storage.push(slot),
+                Some((false, false)) | None => {}
+            }
+            self.list_later_work(slot);
         }
     }
 
@@ -152,7 +167,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         std::mem::take(&mut self.out)
     }
 
-    fn begin_write(&mut self, dirty: &[usize]) {
+    fn begin_write(&mut self, dirty: &[usize], has_room: bool) {
         let stores_rollback = match self.store_rolled_back_replicas() {
             Ok(stores_rollback) => stores_rollback,
             Err(error) => {
@@ -173,6 +188,13 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             if bytes >= WRITE_BYTES_FULL {
                 self.first_unwritten = Some(slot);
                 break;
+            }
+            if has_room
+                && self
+                    .at(slot)
+                    .is_some_and(|group| group.is_behind() && group.persistence.may_delay_write())
+            {
+                continue;
             }
             let part = self.with(slot, |group, _| Ok((group.replica, group.begin_write())));
             if let Some((replica, Some(part))) = part {

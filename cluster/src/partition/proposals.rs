@@ -10,8 +10,8 @@ use super::batch::BatchWriter;
 use super::defect::{Defect, Defects};
 use super::error::ProposeError;
 use super::limits::{
-    COMMAND_BYTES_MAX, ENTRY_BYTES_FULL, ENTRY_COMMANDS_MAX, GROUP_QUEUE_BYTES_MAX,
-    GROUP_QUEUE_COMMANDS_MAX, NODE_QUEUE_BYTES_MAX,
+    COMMAND_BYTES_MAX, COSTLY_COMMANDS_FULL, ENTRY_BYTES_FULL, ENTRY_COMMANDS_MAX,
+    GROUP_QUEUE_BYTES_MAX, GROUP_QUEUE_COMMANDS_MAX, NODE_QUEUE_BYTES_MAX,
 };
 
 /// Bytes of the queued commands of all groups of a node.
@@ -113,14 +113,20 @@ impl<P> Proposals<P> {
     }
 
     /// Takes the commands of the next entry from the queue.
-    pub(crate) fn next_entry(&mut self, version: u16) -> ProposedEntry<P> {
+    pub(crate) fn next_entry(
+        &mut self,
+        version: u16,
+        is_costly: impl Fn(&[u8]) -> bool,
+    ) -> ProposedEntry<P> {
+        let mut costly = 0;
         let mut count = 0;
         let mut bytes = 0;
         for queued in self.queue.iter().take(ENTRY_COMMANDS_MAX) {
-            if bytes >= ENTRY_BYTES_FULL {
+            if bytes >= ENTRY_BYTES_FULL || costly == COSTLY_COMMANDS_FULL {
                 break;
             }
             count += 1;
+            costly += usize::from(is_costly(&queued.command));
             bytes += queued.command.len();
         }
         let mut batch = BatchWriter::with_capacity(version, count, bytes);
@@ -259,10 +265,11 @@ mod tests {
             assert!(proposals.push(Bytes::from(vec![0; ENTRY_BYTES_FULL / 2]), 1, ()).is_ok());
         }
         assert!(proposals.push(Bytes::from(vec![0; COMMAND_BYTES_MAX]), 1, ()).is_ok());
-        let sizes: Vec<usize> =
-            std::iter::from_fn(|| (proposals.queue_len() > 0).then(|| proposals.next_entry(1)))
-                .map(|entry| entry.replies.len())
-                .collect();
+        let sizes: Vec<usize> = std::iter::from_fn(|| {
+            (proposals.queue_len() > 0).then(|| proposals.next_entry(1, |_| false))
+        })
+        .map(|entry| entry.replies.len())
+        .collect();
         assert_eq!(sizes, [2, 2]);
     }
 
@@ -291,7 +298,7 @@ mod tests {
         let mut refused = Vec::new();
         proposals.refuse_older(6, |reply| refused.push(reply));
         assert_eq!(refused, [4, 4]);
-        assert_eq!(proposals.next_entry(1).replies, [6]);
+        assert_eq!(proposals.next_entry(1, |_| false).replies, [6]);
         assert!(proposals.push(Bytes::from_static(b"xyz"), 6, 6).is_ok());
         assert_eq!(node_bytes.load(Ordering::Relaxed), 3);
         drop(proposals);

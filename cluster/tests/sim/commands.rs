@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ironhub_cluster::log::{
     EntryKind, GroupWrite, LogEntry, LogOptions, LogStore, LogWrite, SegmentLog,
 };
+use ironhub_cluster::partition::limits::COSTLY_COMMANDS_FULL;
 use ironhub_cluster::partition::{Engine, EngineConfig, ReplicaError};
 use ironhub_cluster::storage::{StateStore, StateTx, StateView, StorageError};
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
@@ -188,6 +189,41 @@ fn groups_take_turns_when_their_commands_exceed_one_write() {
     for group in groups {
         assert!(written.contains(&group), "{written:?}");
     }
+}
+
+#[test]
+fn a_flood_of_costly_commands_keeps_polls_and_backlogs_short_and_starves_no_group() {
+    const FLOOD: usize = 60 * COSTLY_COMMANDS_FULL;
+    let log = Arc::new(SegmentLog::open(Arc::new(SimDisk::new(1)), LogOptions::default()).unwrap());
+    let groups = [1, 2, 3, 4].map(GroupId);
+    let machines = groups.map(|group| (group, Machine::<1, 1>)).into();
+    let config = EngineConfig::new(NodeId(1), Some(vec![NodeId(1)]));
+    let mut engine: Engine<_, usize, ()> =
+        Engine::open(config, log.clone(), Arc::new(MemoryStore::new()), machines).unwrap();
+    let (mut answers, mut writing) = ([0; 4], None);
+    for poll in 0..1000 {
+        for number in (0..if poll == 20 { 4 * FLOOD } else { 0 }).map(|command| command % 4) {
+            engine.propose(groups[number], Bytes::from_static(&[1]), None, number);
+        }
+        let out = engine.poll().unwrap();
+        if let Some(request) = std::mem::replace(&mut writing, out.write) {
+            log.write(&request.write).unwrap();
+            engine.on_persisted(request.token);
+        }
+        assert!(out.completions.len() <= COSTLY_COMMANDS_FULL);
+        for (number, result) in out.completions {
+            answers[number] += usize::from(result.is_ok());
+        }
+        assert!(
+            answers.iter().all(|count| count.abs_diff(answers[0]) <= 8 * COSTLY_COMMANDS_FULL),
+            "{answers:?}"
+        );
+        for group in groups {
+            let stored = log.group(group).map_or(0, |stored| stored.last_index);
+            assert!(stored <= engine.status(group).unwrap().applied + 16);
+        }
+    }
+    assert_eq!(answers, [FLOOD; 4]);
 }
 
 #[test]
