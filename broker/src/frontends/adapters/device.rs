@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_channel::mpsc::UnboundedReceiver;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
@@ -12,7 +13,6 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::time::UnixMs;
 use ironhub_gateway_proto::v1::{self, event, response};
-use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::AdapterContext;
@@ -38,7 +38,7 @@ const BUSY_TIME_MAX: Duration = Duration::from_secs(20);
 /// Time for which a detached device waits for the results of its last requests. Longer than an election.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A request and its share of the memory limits. It is boxed, because each channel allocates room for 32.
+/// A request and its share of the memory limits. It is boxed, because an empty channel keeps room for one.
 pub(super) struct Queued {
     pub(super) id: u64,
     pub(super) request: DeviceRequest,
@@ -62,7 +62,7 @@ pub(super) struct Device {
     outbox: Outbox,
     session: DeviceSession,
     inbox: Arc<Inbox>,
-    requests: mpsc::Receiver<Box<Queued>>,
+    requests: UnboundedReceiver<Box<Queued>>,
     /// Was received with telemetry, and follows it.
     next: Option<Box<Queued>>,
     pending: FuturesUnordered<LocalBoxFuture<'static, Answered>>,
@@ -82,7 +82,7 @@ impl Device {
         context: Arc<AdapterContext>,
         outbox: Outbox,
         (session, inbox): (DeviceSession, Arc<Inbox>),
-        requests: mpsc::Receiver<Box<Queued>>,
+        requests: UnboundedReceiver<Box<Queued>>,
         expires: bool,
     ) -> Self {
         let expiry = session.info().token_expires.filter(|_| expires);
@@ -385,11 +385,11 @@ impl Device {
 /// Returns the next request. Cancel safe.
 async fn receive(
     next: &mut Option<Box<Queued>>,
-    requests: &mut mpsc::Receiver<Box<Queued>>,
+    requests: &mut UnboundedReceiver<Box<Queued>>,
 ) -> Option<Box<Queued>> {
     match next.take() {
         Some(queued) => Some(queued),
-        None => requests.recv().await,
+        None => requests.next().await,
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::future::poll_fn;
 
+use futures_channel::mpsc::UnboundedReceiver;
+use futures_util::StreamExt;
 use ironhub_gateway_proto::v1::response;
-use tokio::sync::mpsc;
 
 use super::device::Queued;
 use super::errors::Refusal;
@@ -39,9 +40,13 @@ pub(super) async fn respond(
 }
 
 /// Refuses all requests of a device that could not be attached.
-pub(super) async fn refuse(name: &str, outbox: &Outbox, mut requests: mpsc::Receiver<Box<Queued>>) {
+pub(super) async fn refuse(
+    name: &str,
+    outbox: &Outbox,
+    mut requests: UnboundedReceiver<Box<Queued>>,
+) {
     requests.close();
-    while let Some(queued) = requests.recv().await {
+    while let Some(queued) = requests.next().await {
         let refusal = Refusal::NotAttached(name.to_owned());
         outbox.respond_without_record(name, queued.id, Err(refusal)).await;
     }

@@ -6,12 +6,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_channel::mpsc;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{IdError, IdentityId};
 use ironhub_domain::limits::DEVICE_ID_CHARS_MAX;
 use ironhub_gateway_proto::v1::request::Operation;
 use ironhub_gateway_proto::v1::{self, AdapterBatch, Request, response};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
 use tonic::{Code, Status, Streaming};
@@ -62,7 +63,8 @@ pub(super) struct AdapterStream {
 }
 
 struct Attached {
-    requests: mpsc::Sender<Box<Queued>>,
+    /// Bounded by `load`. A channel of tokio would need 1 KB for each idle device.
+    requests: mpsc::UnboundedSender<Box<Queued>>,
     load: Rc<DeviceLoad>,
 }
 
@@ -253,7 +255,7 @@ impl AdapterStream {
             return Err(HubError::InvalidArgument(why).into());
         }
         let model_id = Some(attach.model_id).filter(|model_id| !model_id.is_empty());
-        let (requests, received) = mpsc::channel(weight::REQUESTS_MAX + 1);
+        let (requests, received) = mpsc::unbounded();
         let name: Rc<str> = device.into();
         self.devices.insert(name.clone(), Attached { requests, load: Rc::default() });
         let context = self.context.clone();
@@ -323,14 +325,11 @@ impl AdapterStream {
             }
             operation => DeviceRequest::read(operation)?,
         };
-        let sent = attached.requests.try_send(Box::new(Queued { id, request, weight }));
+        let sent = attached.requests.unbounded_send(Box::new(Queued { id, request, weight }));
         if is_detach {
             self.devices.remove(device);
         }
-        sent.map_err(|error| match error {
-            mpsc::error::TrySendError::Closed(_) => Refusal::NotAttached(device.to_owned()),
-            mpsc::error::TrySendError::Full(_) => Refusal::WindowExceeded,
-        })
+        sent.map_err(|_| Refusal::NotAttached(device.to_owned()))
     }
 }
 
