@@ -146,7 +146,8 @@ impl Coordinator {
             status::cluster(is_ready, &survey, &table, moves, Some(&layout)),
             rooms.collect(),
         );
-        if let Err(error) = placement::reconcile(cluster, &survey, &table).await {
+        if let Err(error) = placement::reconcile(cluster, &survey, &table, &mut self.balancer).await
+        {
             tracing::warn!(%error, "the replicas cannot be changed, will try again");
         }
         if let Err(error) = self.founder.step(cluster, &survey, &table, &layout).await {

@@ -1,5 +1,7 @@
 //! Submits commands to a partition.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use ironhub_cluster::partition::{
     GroupStatus, Leadership, MemberChange, PartitionHandle, PollSchedule, ProposeError, Urgency,
@@ -205,6 +207,15 @@ impl Partition {
         let answer = answer.await.map_err(|_| HubError::ShuttingDown)?;
         answer.map_err(|error| hub_error(self.id(), error))?;
         if self.term.is_none() || self.has_lead() { Ok(()) } else { Err(self.no_leader()) }
+    }
+
+    /// Pauses background work after a step that `began` at this time. The busier the replicas are, the longer a step and a barrier
+    /// take, so the work slows down when clients need the CPU time.
+    pub(crate) async fn pause_after(&self, began: Instant) {
+        const FACTOR: u32 = 3;
+        const PAUSE_MAX: Duration = Duration::from_secs(2);
+        let _ = self.read_barrier().await;
+        tokio::time::sleep(PAUSE_MAX.min(FACTOR * began.elapsed())).await;
     }
 
     /// Deletes events that have exceeded their retention time, if this node leads the partition. Called periodically.

@@ -1,12 +1,12 @@
 //! The sessions of this node by partition, and the tasks that move them to each new leader.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use ironhub_api::requests::device::Authenticate;
 use ironhub_api::session::{CloseReason, OpenSession};
 use ironhub_api::views::Connected;
@@ -28,6 +28,8 @@ use crate::metrics::leaders::count_resume;
 /// Sessions of a partition that are resumed at the same time. Each one reads its device from disk, and the sessions that are
 /// back already must not wait behind all others.
 const RESUMES_MAX: usize = 64;
+/// The same unless a request waits for one of the remaining sessions.
+const IDLE_RESUMES_MAX: usize = 16;
 /// Waiting sessions for which the pause before the next attempt grows by [`RETRY_PAUSE`], because each attempt lists them.
 const SESSIONS_PER_PAUSE: usize = 2_000;
 /// Interval between checks whether the former leader has replied.
@@ -156,6 +158,8 @@ impl SessionTable {
             to.insert(address, session);
         }
         from.shrink_to_fit();
+        let urgent = self.route(split.parent).urgent.lock().order.clone();
+        urgent.into_iter().for_each(|device| self.route(child).prioritize(device));
     }
 }
 
@@ -168,7 +172,7 @@ pub(super) struct PartitionSessions {
     /// By address. Locked before the state of a session.
     sessions: Mutex<HashMap<usize, Arc<LiveSession>>>,
     /// The devices for which a request waits. Nothing else is locked while this is.
-    urgent: Mutex<BTreeSet<KeyHash>>,
+    urgent: Mutex<UrgentDevices>,
     wake: Notify,
 }
 
@@ -196,7 +200,11 @@ impl PartitionSessions {
             }
             waiting.insert((session.device, number), session);
         }
-        std::iter::from_fn(move || take_next(&mut waiting, &mut self.urgent.lock()))
+        std::iter::from_fn(move || self.urgent.lock().take_next(&mut waiting))
+    }
+
+    fn limit_resumes(&self) -> usize {
+        if self.urgent.lock().order.is_empty() { IDLE_RESUMES_MAX } else { RESUMES_MAX }
     }
 
     /// Keeps the sessions attached to the leader.
@@ -258,24 +266,27 @@ impl PartitionSessions {
             }
             // An overloaded leader refuses all sessions, and further attempts would keep it overloaded.
             let pause = RETRY_PAUSE * (1 + (waiting.len() / SESSIONS_PER_PAUSE).min(20) as u32);
-            let refused = AtomicUsize::new(0);
-            let resumes = self
-                .order(waiting)
-                .take_while(|_| refused.load(Ordering::Relaxed) < RESUMES_MAX)
-                .map(|session| self.resume(session, target, replies_end));
-            let mut resumes = stream::iter(resumes).buffer_unordered(RESUMES_MAX);
-            let mut is_complete = true;
+            let (mut waiting, mut resumes) = (self.order(waiting), FuturesUnordered::new());
+            // Refusals in a row, and the time at which the refused sessions stop waiting for all others.
+            let (mut refused, mut retry_at) = (0, None);
             loop {
+                while resumes.len() < self.limit_resumes()
+                    && refused < RESUMES_MAX
+                    && retry_at.is_none_or(|at| Instant::now() < at)
+                    && let Some(session) = waiting.next()
+                {
+                    resumes.push(self.resume(session, target, replies_end));
+                }
                 match timeout(self.patience, resumes.next()).await {
                     Ok(Some(Resumed::Yes | Resumed::Closed)) => {
                         progress = Instant::now();
-                        refused.store(0, Ordering::Relaxed);
+                        refused = 0;
                     }
                     Ok(Some(Resumed::Later)) => {
-                        is_complete = false;
-                        refused.fetch_add(1, Ordering::Relaxed);
+                        refused += 1;
+                        retry_at.get_or_insert(Instant::now() + 3 * pause);
                     }
-                    Ok(None) if is_complete => return,
+                    Ok(None) if retry_at.is_none() => return,
                     Ok(None) | Err(_) => break,
                 }
             }
@@ -319,18 +330,31 @@ impl PartitionSessions {
     }
 }
 
-/// A device stays `urgent` as long as it has a session in `waiting`.
-fn take_next<T>(
-    waiting: &mut BTreeMap<(KeyHash, usize), T>,
-    urgent: &mut BTreeSet<KeyHash>,
-) -> Option<T> {
-    while let Some(&device) = urgent.first() {
-        if let Some((&key, _)) = waiting.range((device, 0)..=(device, usize::MAX)).next() {
-            return waiting.remove(&key);
+/// A queue that has each device once.
+#[derive(Default)]
+struct UrgentDevices {
+    order: VecDeque<KeyHash>,
+    members: BTreeSet<KeyHash>,
+}
+
+impl UrgentDevices {
+    fn insert(&mut self, device: KeyHash) {
+        if self.members.insert(device) {
+            self.order.push_back(device);
         }
-        urgent.pop_first();
     }
-    waiting.pop_first().map(|(_, session)| session)
+
+    /// A device stays urgent as long as it has a session in `waiting`.
+    fn take_next<T>(&mut self, waiting: &mut BTreeMap<(KeyHash, usize), T>) -> Option<T> {
+        while let Some(&device) = self.order.front() {
+            if let Some((&key, _)) = waiting.range((device, 0)..=(device, usize::MAX)).next() {
+                return waiting.remove(&key);
+            }
+            self.order.pop_front();
+            self.members.remove(&device);
+        }
+        waiting.pop_first().map(|(_, session)| session)
+    }
 }
 
 #[cfg(test)]
@@ -345,9 +369,15 @@ mod tests {
                 .zip(names)
                 .map(|(number, name)| ((KeyHash::of(name), number), name))
                 .collect();
-            let mut urgent = BTreeSet::from([name, "elsewhere"].map(KeyHash::of));
-            let order = Vec::from_iter(std::iter::from_fn(|| take_next(&mut waiting, &mut urgent)));
-            assert_eq!((&order[..2], order.len(), urgent.len()), (&[name; 2][..], names.len(), 0));
+            let mut urgent = UrgentDevices::default();
+            for name in ["elsewhere", name, "b", name] {
+                urgent.insert(KeyHash::of(name));
+            }
+            let order = Vec::from_iter(std::iter::from_fn(|| urgent.take_next(&mut waiting)));
+            assert_eq!(
+                (&order[..2], order.len(), urgent.members.len()),
+                (&[name; 2][..], names.len(), 0)
+            );
         }
     }
 }

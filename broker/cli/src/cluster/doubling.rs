@@ -30,7 +30,7 @@ Grow from 4 to 32 partitions. Scripts can repeat this form safely:
   ironhub partition double --to 32";
 
 const CONSUMER_ADVICE: &str = "\
-The hub waits until the consumers read the new partitions. Restart those that do not find them by themselves, such as Python's.
+The hub waits until the consumers read the new partitions. Restart those that do not find them by themselves, such as Python's and Java's.
 With --force it continues at once; a consumer that starts at the latest event may then skip events.";
 
 #[derive(Clone, Debug, Args)]

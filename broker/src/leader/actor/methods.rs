@@ -21,7 +21,7 @@ use crate::metrics::device as meters;
 pub(super) type PendingResponse = Pending<MethodAnswer>;
 
 /// Time for which a call waits for a session that may still attach to this leader.
-const RESUME_TIME: Duration = Duration::from_secs(2);
+const RESUME_TIME: Duration = Duration::from_secs(4);
 
 /// Time for which a call waits for a session behind a broken link. If only the link is cut, the leader moves within this time.
 const REPAIR_TIME: Duration = Duration::from_secs(4);

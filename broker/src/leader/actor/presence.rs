@@ -1,8 +1,8 @@
 //! Presence: whether an identity is connected, and its last activity.
 //!
 //! The actor always has the current state. The record in the partition is updated at every connect and disconnect, and
-//! after messages: within [`FLUSH_CONNECTED`] for a connected identity and within [`FLUSH_ALONE`] otherwise. Until
-//! then, queries take the last activity from the `RecentActivity` of the partition.
+//! after messages: once a minute for a connected identity (`leader/devices/presence.rs`), and within [`FLUSH_ALONE`] otherwise.
+//! Until then, queries take the last activity from the `RecentActivity` of the partition.
 
 use std::time::Duration;
 
@@ -22,11 +22,9 @@ use super::reply::Reply;
 use crate::clock::now;
 use crate::defects::Defect;
 use crate::device_log::{self, Cause, Event, Report};
-use crate::leader::context::{EventContext, UnsavedActivity};
+use crate::leader::context::{EventContext, PartitionContext, PresenceUpdate, UnsavedActivity};
 
-/// Maximum age of the last activity in the record of a connected identity.
-const FLUSH_CONNECTED: Duration = Duration::from_secs(60);
-/// The same without a session. The actor stays in memory longer than this.
+/// Maximum age of the last activity in the record of an identity without a session. The actor stays in memory longer than this.
 const FLUSH_ALONE: Duration = Duration::from_secs(1);
 
 /// A message that follows the previous one within this time may come from a client that waits for each reply. It is the
@@ -53,7 +51,7 @@ struct IdentityPresence {
     sequence: u64,
     /// The record says "connected", and the session may still attach to this leader.
     is_awaited: bool,
-    /// Set while the record does not contain the last activity. A timer will update the record.
+    /// Set while the record does not contain the last activity.
     unsaved: Option<UnsavedActivity>,
 }
 
@@ -187,8 +185,8 @@ impl Presence {
         }
     }
 
-    /// Registers a message of the identity. If it is the first one that the record lacks, returns the time after which
-    /// [`Self::flush_activity`] must be called.
+    /// Registers a message of the identity. If it has no session, and this is the first one that the record lacks, returns the time
+    /// after which [`Self::flush_activity`] must be called.
     pub(super) fn note_activity(
         &mut self,
         identities: &Identities,
@@ -204,13 +202,14 @@ impl Presence {
         }
         presence.unsaved =
             Some(identities.context().recent_activity().insert(identities.id(module), now));
-        Some(if is_connected { FLUSH_CONNECTED } else { FLUSH_ALONE })
+        (!is_connected).then_some(FLUSH_ALONE)
     }
 
     pub(super) fn flush_activity(
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
+        reply: Option<Reply<()>>,
     ) -> Option<StoredSignal> {
         let presence = self.get_or_restore(identities, module);
         let last_activity = presence.last_activity;
@@ -221,7 +220,7 @@ impl Presence {
             .ok()
             .filter(|record| record.last_activity < last_activity)?;
         let record = PresenceRecord { last_activity, ..record };
-        Some(store(identities, module, record, None, Some(unsaved), None))
+        Some(store(identities, module, record, None, Some(unsaved), reply))
     }
 
     /// The sequence number of the device continues if it is created again.
@@ -353,19 +352,30 @@ fn store(
         return oneshot::channel().1;
     }
     let identity = identities.id(module);
-    let device = identities.device_id().clone();
-    // Nobody waits for the last activity, which a quiet device stores after each message.
-    let urgency =
-        if presence.connected && reply.is_none() { Urgency::MayWait } else { Urgency::Urgent };
-    let update = context.encode(&Command::UpdatePresence { identity, presence }, event);
+    let sequence = presence.sequence;
+
+    let command =
+        context.encode(&Command::UpdatePresence { identity: identity.clone(), presence }, event);
+    propose(context, PresenceUpdate { identity, sequence, command }, unsaved, reply)
+}
+
+pub(super) fn propose(
+    context: &PartitionContext,
+    update: PresenceUpdate,
+    unsaved: Option<UnsavedActivity>,
+    reply: Option<Reply<()>>,
+) -> StoredSignal {
+    let refused = context.refused_presences().clone();
     let (applied, stored) = oneshot::channel();
-    context.propose_with(urgency, update, move |outcome| {
+    context.propose_encoded(update.command.clone(), move |outcome| {
         drop(unsaved);
         if let Some(reply) = reply {
             let _ = reply.send(outcome.as_ref().map(drop).map_err(Clone::clone));
         }
+        let device = &update.identity.device;
         match outcome {
             Ok(_) => drop(applied.send(())),
+            Err(HubError::Busy) => refused.insert(update),
             // Each connected device causes one of these when another node takes over.
             Err(error @ (HubError::NoLeader { .. } | HubError::OutcomeUnknown)) => {
                 tracing::debug!(%device, %error, "failed to store a presence record");

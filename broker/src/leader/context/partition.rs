@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ironhub_cluster::partition::Urgency;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Queue};
@@ -17,6 +16,7 @@ use tokio::sync::oneshot;
 use super::facts::NodeFacts;
 use super::in_flight::Budget;
 use super::recent_activity::RecentActivity;
+use super::refused_presences::RefusedPresences;
 use super::resumes::Resumes;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, commands, records};
@@ -29,6 +29,7 @@ pub(crate) struct PartitionContext {
     facts: Arc<NodeFacts>,
     budget: Arc<Budget>,
     recent_activity: Arc<RecentActivity>,
+    refused_presences: Arc<RefusedPresences>,
     resumes: Resumes,
     /// The split that would outdate this context, if this node leads.
     next_split: Option<Split>,
@@ -50,7 +51,16 @@ impl PartitionContext {
             .splits_of(partition.id())
             .find(|split| !layout.includes(*split))
             .filter(|_| partition.has_lead());
-        Arc::new(Self { partition, next_split, store, facts, budget, recent_activity, resumes })
+        Arc::new(Self {
+            partition,
+            next_split,
+            store,
+            facts,
+            budget,
+            recent_activity,
+            refused_presences: Arc::default(),
+            resumes,
+        })
     }
 
     /// Whether devices have left the partition since the start of the term. Their actors live until their sessions have followed.
@@ -91,6 +101,10 @@ impl PartitionContext {
     /// Activity that is not yet in the records.
     pub(crate) fn recent_activity(&self) -> &Arc<RecentActivity> {
         &self.recent_activity
+    }
+
+    pub(crate) fn refused_presences(&self) -> &Arc<RefusedPresences> {
+        &self.refused_presences
     }
 
     /// Reads applied records.
@@ -169,18 +183,7 @@ impl PartitionContext {
         command: Bytes,
         done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
     ) {
-        self.propose_with(Urgency::Urgent, command, done);
-    }
-
-    /// Like [`PartitionContext::propose_encoded`], for a command that may wait for others.
-    pub(crate) fn propose_with(
-        &self,
-        urgency: Urgency,
-        command: Bytes,
-        done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
-    ) {
-        self.partition
-            .propose_with(urgency, command, move |result| done(result.and_then(check_outcome)));
+        self.partition.propose(command, move |result| done(result.and_then(check_outcome)));
     }
 
     /// Like [`PartitionContext::propose`], but returns a future. The command is proposed before this function returns.

@@ -27,6 +27,13 @@ impl RecentActivity {
         UnsavedActivity { recent_activity: self.clone(), identity, last }
     }
 
+    /// The identities whose records are outdated, in the order of these records.
+    pub(crate) fn list(&self) -> Vec<IdentityId> {
+        let mut identities = Vec::from_iter(self.times.lock().keys().cloned());
+        identities.sort_unstable();
+        identities
+    }
+
     /// The last activity of the identity, or `None` if its record is up to date.
     pub(crate) fn last_activity(&self, identity: &IdentityId) -> Option<UnixMs> {
         let activity = self.times.lock();

@@ -8,11 +8,18 @@ use std::time::{Duration, Instant};
 use ironhub_domain::ids::NodeId;
 use parking_lot::Mutex;
 
+use crate::partition::Partition;
+
+/// Sessions that are resumed between two barriers.
+const ROUND_SESSIONS: u64 = 256;
+
 /// The progress of all nodes in one term.
 pub(crate) struct Resumes {
     started: Mutex<Instant>,
     nodes: Mutex<BTreeMap<NodeId, Progress>>,
     are_awaited: AtomicBool,
+    /// The number of attempts. Locked between two rounds.
+    attempts: tokio::sync::Mutex<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -30,12 +37,23 @@ impl Resumes {
             started: Instant::now().into(),
             nodes: Mutex::default(),
             are_awaited: are_awaited.into(),
+            attempts: 0.into(),
         }
     }
 
     /// Counts the time from now on, because a new partition has just got its devices.
     pub(crate) fn restart(&self) {
         *self.started.lock() = Instant::now();
+    }
+
+    /// Lets sessions resume in rounds. A worker prefers the tasks that it has woken itself, 30 to 1, so a steady stream of
+    /// resumes would hold up the acknowledgements of all its devices. The answer to a barrier waits behind them.
+    pub(crate) async fn wait_for_turn(&self, partition: &Partition) {
+        let mut attempts = self.attempts.lock().await;
+        *attempts += 1;
+        if attempts.is_multiple_of(ROUND_SESSIONS) {
+            let _ = partition.read_barrier().await;
+        }
     }
 
     pub(crate) fn note_session(&self, node: NodeId) {

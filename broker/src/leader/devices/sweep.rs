@@ -1,7 +1,7 @@
 //! Periodic maintenance of message queues: expired locks are released and expired messages removed, also for inactive
 //! devices. After a change of the leader, stale connection states are reset.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 use ironhub_api::session::CloseReason;
@@ -22,8 +22,6 @@ const LOOK_AHEAD_MS: u64 = 20_000;
 /// Interval between checks whether all nodes have attached their sessions.
 const RESUMES_CHECK: Duration = Duration::from_millis(100);
 
-/// Pause between two pages of connection states, which leaves time to store their disconnects.
-const PAGE_PAUSE: Duration = Duration::from_millis(50);
 /// Maximum number of queues that one round processes for each partition. The next round continues after them, so that
 /// queues whose commands fail hold back no others.
 const QUEUES_AT_ONCE: usize = 256;
@@ -97,9 +95,8 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
             records::list_indexed(store, partition, place, after.as_ref(), QUEUES_AT_ONCE)
         })?;
         let Some(last) = connected.last() else { return Ok(()) };
-        if after.replace(last.clone()).is_some() {
-            tokio::time::sleep(PAGE_PAUSE).await;
-        }
+        after = Some(last.clone());
+        let began = Instant::now();
         stream::iter(connected)
             .for_each_concurrent(UNDER_WAY_MAX, |identity| async move {
                 if let Err(error) = reset_connection(directory, identity).await {
@@ -107,6 +104,7 @@ async fn reset_partition_connections(directory: &Directory) -> Result<(), HubErr
                 }
             })
             .await;
+        directory.context().partition().pause_after(began).await;
     }
 }
 

@@ -10,6 +10,7 @@ use ironhub_domain::limits::PARTITIONS_MAX;
 use crate::clock;
 use crate::defects::Defect;
 use crate::leader::actor::Directory;
+use crate::leader::devices::presence::store_presences;
 use crate::leader::devices::sweep::{reset_stale_connections, sweep};
 use crate::leader::event_source::trimming::trim;
 use crate::leader::system::stored_settings::follow_tags;
@@ -74,6 +75,7 @@ impl Leader {
         let context = directory.context();
         tokio::join!(
             sweep(&directory),
+            store_presences(&directory),
             reset_stale_connections(&self.state, &directory, patience),
             passivate(&directory, idle),
             trim(&self.state, context.partition()),

@@ -23,8 +23,8 @@ use crate::links::{
 
 /// Interval between checks whether the sessions of a broken link can still be resumed.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
-/// Sessions of a broken link that end in this time. Each one stores a disconnect, behind which other devices wait.
-const ENDS_AT_ONCE: usize = 512;
+/// Sessions of a broken link that end between two pauses. Each one stores a disconnect, behind which other devices wait.
+const ENDS_AT_ONCE: usize = 128;
 
 /// One link. Its calls and sessions are bounded by the connections of the other node.
 struct Server {
@@ -181,6 +181,9 @@ impl Server {
         }
         if has_ended {
             sessions.remove(&number);
+            if sessions.capacity() > 4 * sessions.len().max(64) {
+                sessions.shrink_to_fit();
+            }
             self.cancel(number);
         }
     }
@@ -188,6 +191,7 @@ impl Server {
     /// Ends the sessions that the other node has not resumed on a later link. That has no effect on the others.
     async fn wait_for_resumes(&self, patience: Duration) {
         let since = Instant::now();
+        let mut were_over = Vec::new();
         while !self.sessions.borrow().is_empty() {
             tokio::time::sleep(CHECK_EVERY).await;
             let directories = self.leader.state.directories();
@@ -203,13 +207,19 @@ impl Server {
                         )
                 })
                 .collect();
+            if were_over == are_over {
+                continue;
+            }
+            were_over.clone_from(&are_over);
             let lost =
                 Vec::from_iter(self.sessions.borrow_mut().extract_if(|_, slot| {
                     are_over.get(slot.partition.device_index()) != Some(&false)
                 }));
+            let mut began = Instant::now();
             for (number, (_, slot)) in (1_usize..).zip(lost) {
                 if number.is_multiple_of(ENDS_AT_ONCE) {
-                    tokio::time::sleep(CHECK_EVERY).await;
+                    self.leader.state.partition(slot.partition).pause_after(began).await;
+                    began = Instant::now();
                 }
                 let stop = Some(CloseReason::NodeLost);
                 if let Some(mut session) = slot.session {

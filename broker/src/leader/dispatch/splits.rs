@@ -171,8 +171,8 @@ impl Splits<'_> {
             let mut reading = std::pin::pin!(run_blocking(move || (scan.read(&*store), scan)));
             (chunk, scan) = loop {
                 tokio::select! {
-                read = &mut reading => break read?,
-                Some(result) = running.next() => result?,
+                    read = &mut reading => break read?,
+                    Some(result) = running.next() => result?,
                 }
             };
             let Some(chunk) = chunk.map_err(hub_error)? else { break };

@@ -101,6 +101,9 @@ impl Logins<'_> {
     ) -> Result<Attached, HubError> {
         let context = self.leader.state.context(&request.identity().device);
         let id = context.id();
+        if matches!(request, Attach::Resume(_)) {
+            context.resumes().wait_for_turn(context.partition()).await;
+        }
         let admitted = self.leader.admit(id, Terms { leader: term, system: 0 }, true);
         let (_, partition) = admitted.ok_or(HubError::NoLeader { partition: id })?;
         let attached = match request {

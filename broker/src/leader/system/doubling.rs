@@ -179,6 +179,7 @@ impl SystemRecords<'_> {
         let state = &self.leader.state;
         self.wait_for_sessions(split).await?;
         let before = state.links.leaders.get(split.parent).map(|target| target.term);
+        let began = Instant::now();
         self.leader.call(BeginSplit { split }).await?;
         let is_back = state
             .links
@@ -188,7 +189,11 @@ impl SystemRecords<'_> {
         if !state.layout().includes(split) {
             return Err(HubError::OutcomeUnknown);
         }
-        self.wait_for_sessions(split).await
+        let interruption = began.elapsed();
+        self.wait_for_sessions(split).await?;
+        // The replicas still write the records to their disks, which would prolong the next interruption.
+        sleep(interruption).await;
+        Ok(())
     }
 
     async fn wait_for_sessions(self, split: Split) -> Result<(), HubError> {

@@ -10,8 +10,12 @@ pub(super) fn list(hub: &ClusterStatus) -> Vec<String> {
     let nodes: usize = zones.values().map(Vec::len).sum();
     let mut warnings = Vec::from_iter(super::doubling::find_advice(hub));
     warnings.extend(hub.find_upgrade().map(|newest| {
-format!("the hub still works as version {}; when all nodes run well with {newest}, run `ironhub cluster finalize`", hub.version)
-}));
+        format!(
+            "the hub still works as version {}; when all nodes run well with {newest}, \
+             run `ironhub cluster finalize`",
+            hub.version
+        )
+    }));
     if nodes <= REPLICAS {
         return warnings;
     }

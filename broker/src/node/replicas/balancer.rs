@@ -32,6 +32,8 @@ pub(crate) struct Balancer {
     nodes: BTreeMap<NodeId, History>,
     /// When the sessions should have followed the leaders that were moved.
     busy_until: Option<Instant>,
+    /// The last known leader of each partition.
+    leaders: BTreeMap<PartitionId, NodeId>,
 }
 
 #[derive(Default)]
@@ -47,14 +49,31 @@ struct History {
 
 impl Balancer {
     /// Whether a partition with this many devices may move now.
-    fn take_turn(&mut self, devices: u64, now: Instant) -> bool {
-        let start = self.busy_until.map_or(now, |until| until.max(now));
-        let is_due = start <= now + ROUND;
+    pub(super) fn take_turn(&mut self, devices: u64, now: Instant) -> bool {
+        let is_due = self.busy_until <= Some(now + ROUND);
         if is_due {
-            self.busy_until =
-                Some(start + Duration::from_secs_f64(devices as f64 / DEVICES_PER_SECOND));
+            self.count_move(devices, now);
         }
         is_due
+    }
+
+    fn count_move(&mut self, devices: u64, now: Instant) {
+        let start = self.busy_until.map_or(now, |until| until.max(now));
+        self.busy_until =
+            Some(start + Duration::from_secs_f64(devices as f64 / DEVICES_PER_SECOND));
+    }
+
+    /// After a failover, sessions reach their new leaders before these move again.
+    fn count_failovers(&mut self, survey: &Survey<'_>, now: Instant) {
+        for partition in &survey.partitions {
+            if let Some((leader, lead)) = partition.lead()
+                && let Some(former) = self.leaders.insert(partition.id, leader)
+                && former != leader
+                && !survey.reports.contains_key(&former)
+            {
+                self.count_move(lead.devices, now);
+            }
+        }
     }
 
     /// Plans and starts the next moves.
@@ -67,6 +86,7 @@ impl Balancer {
         let Survey { membership, reports, partitions, .. } = survey;
         self.nodes.retain(|node, _| membership.nodes.contains_key(node));
         let now = Instant::now();
+        self.count_failovers(survey, now);
         let nodes = membership.nodes.iter().filter_map(|(node, entry)| {
             let history = self.nodes.entry(*node).or_default();
             history.observe(*node, reports.get(node), entry.draining || entry.is_leaving, now)

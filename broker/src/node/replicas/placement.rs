@@ -4,6 +4,7 @@
 //! about its members, because only it knows them for certain.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
 
 use futures_util::future::join_all;
 use ironhub_cluster::ReplicaId;
@@ -12,6 +13,7 @@ use ironhub_cluster::placement::{self, Action, NodeReplica, REPLICAS, ReplicaSta
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
 
+use super::balancer::Balancer;
 use super::survey::{PartitionSurvey, Survey};
 use super::table::PlacementTable;
 use crate::node::cluster::Cluster;
@@ -23,18 +25,25 @@ pub(crate) async fn reconcile(
     cluster: &Cluster,
     survey: &Survey<'_>,
     table: &PlacementTable,
+    balancer: &mut Balancer,
 ) -> Result<(), HubError> {
     let mut steps: BTreeMap<NodeId, Vec<WantedReplicas>> = BTreeMap::new();
     let mut new = Vec::new();
     for partition in &survey.partitions {
-        let Some(wanted) = find_difference(survey, partition, table.wanted(partition.id)) else {
+        let Some(mut wanted) = find_difference(survey, partition, table.wanted(partition.id))
+        else {
             continue;
         };
         let is_wanted = |node| wanted.voters.contains(node) || wanted.standby.contains(node);
         let missing =
             wanted.replicas.iter().filter(|(node, replica)| replica.is_none() && is_wanted(node));
         new.extend(missing.map(|(node, _)| (*node, partition.id)));
-        if let Some((leader, _)) = partition.lead() {
+        if let Some((leader, lead)) = partition.lead() {
+            // A leader that moves with its replica takes its sessions along, too.
+            if !wanted.voters.contains(&leader) {
+                wanted.successor =
+                    wanted.successor.filter(|_| balancer.take_turn(lead.devices, Instant::now()));
+            }
             steps.entry(leader).or_default().push(wanted);
         }
     }

@@ -13,9 +13,12 @@ pub(in crate::partition) fn update<R: Records>(
     presence: &Presence,
     records: &mut R,
 ) -> ApplyResult<R> {
-    let known = records.presence(identity)?;
-    let is_older = known.is_some_and(|known| presence.sequence < known.sequence);
-    if !is_older && catch_refusal(owner(identity, records))?.is_ok() {
+    let is_current = match records.presence(identity)? {
+        // The record is deleted together with its identity.
+        Some(known) => presence.sequence >= known.sequence,
+        None => catch_refusal(owner(identity, records))?.is_ok(),
+    };
+    if is_current {
         records.put_presence(identity, presence)?;
     }
     Ok(Outcome::Done)

@@ -6,7 +6,9 @@ use ironhub_api::session::CloseReason;
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
-use crate::leader::actor::presence::StoredSignal;
+use crate::leader::actor::presence::{self, StoredSignal};
+use crate::leader::actor::reply::Reply;
+use crate::leader::context::PresenceUpdate;
 
 impl DeviceActor {
     /// Loads the presence, and stores a disconnect that the last run of the hub could not store.
@@ -49,12 +51,35 @@ impl DeviceActor {
             return;
         };
         let module = module.cloned();
-        ctx.run_later(delay, move |actor, ctx| {
-            if let Some(stored) = actor.presence.flush_activity(&actor.identities, module.as_ref())
-            {
-                actor.configure_after_presence(module.as_ref(), stored, ctx);
-            }
-        });
+        ctx.run_later(delay, move |actor, ctx| actor.flush_activity(module.as_ref(), None, ctx));
+    }
+
+    /// Stores the last activity. Drops `reply` if the record has it.
+    pub(crate) fn flush_activity(
+        &mut self,
+        module: Option<&ModuleId>,
+        reply: Option<Reply<()>>,
+        ctx: &mut Ctx,
+    ) {
+        if let Some(stored) = self.presence.flush_activity(&self.identities, module, reply) {
+            self.configure_after_presence(module, stored, ctx);
+        }
+    }
+
+    /// Proposes a refused update again, unless a newer one has followed: its event would be out of order.
+    pub(crate) fn retry_presence(
+        &mut self,
+        update: PresenceUpdate,
+        reply: Reply<()>,
+        ctx: &mut Ctx,
+    ) {
+        let module = update.identity.module.clone();
+        if self.identities.check_registered(module.as_ref()).is_ok()
+            && self.presence.is_latest(&self.identities, module.as_ref(), update.sequence)
+        {
+            let stored = presence::propose(self.identities.context(), update, None, Some(reply));
+            self.configure_after_presence(module.as_ref(), stored, ctx);
+        }
     }
 
     /// Checks the configurations after the presence is stored, if one of them has a condition on the presence.

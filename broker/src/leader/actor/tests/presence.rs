@@ -2,11 +2,14 @@ use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::device::Presence;
+use ironhub_domain::partition::Command;
 use ironhub_domain::registry::IfMatch;
 
 use crate::hub::test_hub::*;
+use crate::leader::context::PresenceUpdate;
+use crate::leader::devices::presence::{flush_activities, retry_refused};
 use crate::leader::tests::run_with_hub;
-use crate::partition::records;
+use crate::partition::{commands, records};
 
 /// Waits until the record has this connection state and at least this sequence number. The actor has the state
 /// immediately.
@@ -72,5 +75,48 @@ fn after_a_crash_all_devices_are_disconnected() {
         hub.maintain_partitions();
         let after = presence(&hub, false, before.sequence + 1).await;
         assert_eq!(after.last_activity, before.last_activity, "the last activity is kept");
+    });
+}
+
+#[test]
+fn a_flush_stores_the_last_activity_of_a_connected_device() {
+    run_with_hub(async |hub| {
+        let client = hub.connect(device()).await;
+        let before = presence(&hub, true, 1).await;
+        tokio::time::sleep(Duration::from_millis(3)).await;
+        assert_eq!(client.send_empty().await, Ok(()));
+        let last_activity = hub.device_view().await.last_activity;
+        assert!(last_activity > before.last_activity);
+        let directory = hub.state.directory(&device().device);
+        flush_activities(&directory).await;
+        assert_eq!(presence(&hub, true, 1).await, Presence { last_activity, ..before });
+        assert_eq!(directory.context().recent_activity().list(), []);
+    });
+}
+
+#[test]
+fn a_refused_update_is_stored_later_unless_a_newer_one_has_followed() {
+    run_with_hub(async |hub| {
+        let _client = hub.connect(device()).await;
+        let current = presence(&hub, true, 1).await;
+        let directory = hub.state.directory(&device().device);
+        let changed = Presence { model_id: Some("retried".into()), ..current.clone() };
+        let command = commands::encode(&Command::UpdatePresence {
+            identity: device().clone(),
+            presence: changed.clone(),
+        });
+        for (sequence, expected) in [(current.sequence - 1, &current), (current.sequence, &changed)]
+        {
+            for sequence in [sequence, 1] {
+                let update = PresenceUpdate {
+                    identity: device().clone(),
+                    sequence,
+                    command: command.clone(),
+                };
+                directory.context().refused_presences().insert(update);
+            }
+            retry_refused(&directory).await;
+            assert_eq!(&presence(&hub, true, 1).await, expected);
+        }
     });
 }

@@ -1,0 +1,72 @@
+//! Stores the changes of presence for which no client waits. A page follows only when the last one is applied, so on an overloaded
+//! node they fall behind, and do not fill the queue of the partition.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
+use ironhub_domain::ids::IdentityId;
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use crate::clock;
+use crate::leader::actor::Directory;
+use crate::leader::context::PresenceUpdate;
+use crate::leader::run_blocking;
+
+/// Interval in which the last activity of connected identities is stored.
+const FLUSH_EVERY: Duration = Duration::from_secs(60);
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+const PAGE: usize = 256;
+
+/// Runs until dropped.
+pub(in crate::leader) async fn store_presences(directory: &Directory) {
+    let context = directory.context();
+    // The partitions of a node often begin their terms together, but should flush at different times.
+    let offset = Duration::from_secs(23 * context.id().index() as u64 % 50);
+    let mut flushes = interval_at(Instant::now() + FLUSH_EVERY - offset, FLUSH_EVERY);
+    flushes.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let flush = async {
+        loop {
+            flushes.tick().await;
+            flush_activities(directory).await;
+        }
+    };
+    let retry = async {
+        loop {
+            clock::sleep_aligned(RETRY_EVERY).await;
+            retry_refused(directory).await;
+        }
+    };
+    tokio::join!(flush, retry);
+}
+
+/// Follows the order of the records, so that each replica reads each block of them once.
+pub(in crate::leader) async fn flush_activities(directory: &Directory) {
+    let activity = directory.context().recent_activity().clone();
+    for page in run_blocking(move || activity.list()).await.unwrap_or_default().chunks(PAGE) {
+        let began = std::time::Instant::now();
+        join_all(page.iter().map(|identity| flush_activity(directory, identity.clone()))).await;
+        if page.len() == PAGE {
+            directory.context().partition().pause_after(began).await;
+        }
+    }
+}
+
+async fn flush_activity(directory: &Directory, IdentityId { device, module }: IdentityId) {
+    if let Some(device) = directory.active(&device) {
+        let _ = device
+            .ask(move |actor, reply, ctx| actor.flush_activity(module.as_ref(), Some(reply), ctx))
+            .await;
+    }
+}
+
+pub(in crate::leader) async fn retry_refused(directory: &Directory) {
+    let updates = directory.context().refused_presences().take();
+    stream::iter(updates).for_each_concurrent(PAGE, |update| retry(directory, update)).await;
+}
+
+async fn retry(directory: &Directory, update: PresenceUpdate) {
+    if let Ok(device) = directory.handle_if_registered(&update.identity.device) {
+        let _ = device.ask(|actor, reply, ctx| actor.retry_presence(update, reply, ctx)).await;
+    }
+}
