@@ -160,6 +160,8 @@ pub struct Load {
     pub topic: String,
     /// Limits the connections per second, at the start and after errors.
     pub connect_rate: Option<f64>,
+    /// Replaces `connect_rate` after errors.
+    pub reconnect_rate: Option<f64>,
     /// Whether a device connects again after an error.
     pub reconnect: bool,
     pub offline: Offline,
@@ -252,6 +254,7 @@ impl Load {
         for (key, rate) in [
             ("rate", self.rate.filter(|_| self.ramp.is_empty())),
             ("connect_rate", self.connect_rate),
+            ("reconnect_rate", self.reconnect_rate),
         ] {
             let is_valid = rate.is_none_or(|rate| (0.01..=1e7).contains(&rate));
             ensure!(is_valid, "{key} must be 0.01 to 10000000 per second");

@@ -47,16 +47,7 @@ pub async fn register<'a>(
     service: &Service,
     devices: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> anyhow::Result<usize> {
-    let items = Vec::from_iter(devices.map(|(id, thumbprint)| {
-let authentication = match thumbprint {
-        None => json!({ "type": "sas" }),
-        Some(thumbprint) => json!({
-            "type": "selfSigned",
-            "x509Thumbprint": { "primaryThumbprint": thumbprint, "secondaryThumbprint": thumbprint },
-        }),
-    };
-    json!({ "id": id, "importMode": "create", "status": "enabled", "authentication": authentication })
-}));
+    let items = Vec::from_iter(devices.map(|(id, thumbprint)| describe_device(id, thumbprint)));
     let mut attempts = 0;
     loop {
         attempts += 1;
@@ -81,6 +72,17 @@ let authentication = match thumbprint {
         }
         sleep(Duration::from_millis(100 << attempts)).await;
     }
+}
+
+fn describe_device(id: &str, thumbprint: Option<&str>) -> Value {
+    let authentication = match thumbprint {
+        None => json!({ "type": "sas" }),
+        Some(thumbprint) => json!({
+            "type": "selfSigned",
+            "x509Thumbprint": { "primaryThumbprint": thumbprint, "secondaryThumbprint": thumbprint },
+        }),
+    };
+    json!({ "id": id, "importMode": "create", "status": "enabled", "authentication": authentication })
 }
 
 const DEVICE_ALREADY_EXISTS: u32 = 409_001;

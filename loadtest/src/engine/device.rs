@@ -97,7 +97,7 @@ impl Group {
     /// The time at which a device may connect again after an error.
     fn plan_connect(&self) -> Instant {
         let time = Instant::now() + Duration::from_millis(rand::random_range(RECONNECT_DELAY_MS));
-        let Some(rate) = self.load.connect_rate else { return time };
+        let Some(rate) = self.load.reconnect_rate.or(self.load.connect_rate) else { return time };
         let turn = self.next_connect.get().max(Instant::now());
         self.next_connect.set(turn + Duration::from_secs_f64(self.worker.job.shares as f64 / rate));
         time.max(turn)
@@ -206,13 +206,21 @@ impl Device {
         let (device, service) = (self.clone(), service.clone());
         device.guests.update(|count| count + 1);
         tokio::task::spawn_local(async move {
-            let result =
-                timeout(service.worker.timeout(), operation::run_service(&service, &device, None))
-                    .await;
+            let result = timeout(service.worker.timeout(), device.serve_operation(&service)).await;
             service.record(Some(due), result.map_or(Outcome::Unanswered, Outcome::from));
             device.guests.update(|count| count - 1);
             device.wake();
         });
+    }
+
+    /// Fails when the connection is lost, as the operations of the device's own load do.
+    async fn serve_operation(&self, service: &Group) -> anyhow::Result<()> {
+        anyhow::ensure!(self.is_connected.get(), LOST);
+        tokio::select! {
+            biased;
+            result = operation::run_service(service, self, None) => result,
+            lost = self.expect_answer(self.next_key()) => lost,
+        }
     }
 
     /// No more operations become due. The task ends after those that are due.
@@ -343,6 +351,9 @@ impl Device {
                 End::Finished => return,
                 End::Lost(error) => {
                     self.end_messages(|| Outcome::Failure(LOST.to_owned()));
+                    if load.offline == Offline::Skip {
+                        self.give_up();
+                    }
                     worker.count_error(*number, &error.context("connection"));
                     let address = self.credentials.target.address(self.host.get());
                     worker
