@@ -12,7 +12,6 @@ from pathlib import Path
 
 from hub import HubFiles
 from measure_load import find_loadtest
-from measure_scaling import read_cpu_seconds
 from measurements import memory, show
 from network import Network
 from three_nodes import Node, write_token
@@ -25,18 +24,18 @@ TLS_BYTES = 6000
 # By protocol: the share of the devices, the devices of a connection, and the share of --connect-rate.
 FLEETS = {"mqtt": (0.06, 1, 0.25), "amqp": (0.02, 200, 0.1), "gateway": (0.92, 2000, 1)}
 # Commands, and their times as parts of the duration. A file asks this program to do something.
-KILL = 0.15
+KILL = 0.05
 STEPS = [
-    (0.01, "touch steady"),
-    (0.05, "touch before-changes && ironhub policy create reader --rights RegistryRead >/dev/null"),
-    (0.06, "ironhub policy renew-key iothubowner --key secondary >/dev/null"),
-    (0.07, "touch open-console"),
+    (0.005, "touch steady"),
+    (0.03, "touch before-changes && ironhub policy create reader --rights RegistryRead >/dev/null"),
+    (0.034, "ironhub policy renew-key iothubowner --key secondary >/dev/null"),
+    (0.038, "touch open-console"),
     (KILL, f"touch kill-{KILLED}"),
-    (0.27, f"touch start-{KILLED}"),
-    (0.35, f"touch start-{NODES + 1}"),
-    (0.50, "ironhub partition double --to 64"),
-    (0.70, """ironhub configuration create all --where '*' --desired '{"interval":300}' >/dev/null"""),
-    (0.98, "touch end"),
+    (0.20, f"touch start-{KILLED}"),
+    (0.24, f"touch start-{NODES + 1}"),
+    (0.30, "touch doubling && ironhub partition double --to 64 && touch doubled"),
+    (0.55, """ironhub configuration create all --where '*' --desired '{"interval":300}' >/dev/null"""),
+    (0.99, "touch end"),
 ]
 # The requests of the console's pages whose work could grow with the number of devices.
 PAGES = [
@@ -68,6 +67,7 @@ def describe_scenario(options):
             "multiplex": multiplex,
         }
         rates = {"rate": round(devices / options.interval, 2), "connect_rate": speed * options.connect_rate}
+        rates["reconnect_rate"] = share * options.reconnect_rate
         loads.append({**fleet, **rates, "subscribe": True, "offline": "skip"})
     loads += [
         {"scenario": name, "target": fleet, "rate": 5}
@@ -100,6 +100,8 @@ class Million(HubFiles):
         self.console = None
         os.environ["IRONHUB_DATA_DIR"] = str(self.data)
         os.environ["IRONHUB_LOADTEST_SECRET"] = secrets.token_hex(16)
+        # A backtrace for each of 200,000 lost connections would stop the agents for seconds.
+        os.environ["RUST_LIB_BACKTRACE"] = "0"
         os.environ["PATH"] = f"{Path(os.environ['IRONHUB_BIN']).parent}:{os.environ['PATH']}"
 
     def create_node(self, number):
@@ -165,15 +167,23 @@ class Million(HubFiles):
                 self.console = ThreadPoolExecutor().submit(self.open_console)
         self.sample(request)
 
+    def request(self, *request):
+        registry = self.registry
+        registry.address, registry.context.check_hostname = self.nodes[0].address, False
+        return registry.request(*request)
+
+    def count_connected(self):
+        time.sleep(1)
+        return self.request("GET", "/statistics/service").json.get("connectedDeviceCount")
+
     def open_console(self):
         """Returns the requests that have failed."""
-        registry, address, failed = self.registry, self.nodes[0].address, []
-        registry.address, registry.context.check_hostname = address, False
+        failed = []
         for request in [("GET", page) for page in PAGES] + [
             ("POST", "/devices/query", {"query": query}) for query in QUERIES
         ]:
             start = time.monotonic()
-            answer = registry.request(*request)
+            answer = self.request(*request)
             show(f"{request}: {answer.status} after {time.monotonic() - start:.1f} s")
             failed += [f"{request}: {answer.text}"] * (answer.status != 200)
         return failed
@@ -183,7 +193,8 @@ class Million(HubFiles):
         metrics = "\n".join(node.admin("/metrics")[1] for node in nodes)
         sample = self.samples[name] = {
             "seconds": round(time.monotonic(), 1),
-            "connected": sum(map(float, re.findall(r"^ironhub_devices_connected (\S+)", metrics, re.MULTILINE))),
+            "connected": sum_metric(metrics, "ironhub_devices_connected"),
+            "configured": sum_metric(metrics, 'ironhub_configurations_twins_total{result="done"}'),
             "memory": [memory(node) for node in nodes],
             "cpu_seconds": [round(read_cpu_seconds(node), 1) for node in nodes],
             "traffic": self.network.count_bytes(),
@@ -200,7 +211,8 @@ class Million(HubFiles):
             if not one["passed"]
         )
         yield from self.console.result()
-        returning = 1.5 * self.options.devices / NODES / self.options.connect_rate + 45
+        # One of five attempts goes to the killed node.
+        returning = self.options.devices / (NODES - 1) / self.options.reconnect_rate + 45
         killed_at = round(KILL * 60 * self.options.minutes)
         for load in run["loads"]:
             name = load["load"]["name"]
@@ -215,11 +227,23 @@ class Million(HubFiles):
                 yield f"{name}: {connected} devices are connected"
             if (size := self.samples[name]["device_bytes"]) > DEVICE_BYTES_MAX:
                 yield f"{name}: a device needs {size} bytes"
-        status = self.nodes[0].status()
+        # All devices have left at once.
+        until(lambda: self.count_connected() == 0 and self.is_settled(), "all disconnects are stored", 600)
+        status = until(self.nodes[0].status, "the status")
         if status["doubling"] or len(status["partitions"]) != 65 or not status["nodes"][NODES]["leaders"]:
             yield "the doubling or the join has not ended"
         if subprocess.run(["ironhub", "cluster", "verify"], stdout=subprocess.DEVNULL, check=False).returncode:
             yield "the replicas differ"
+
+
+def sum_metric(metrics, name):
+    return round(sum(map(float, re.findall(rf"^{re.escape(name)} (\S+)", metrics, re.MULTILINE))))
+
+
+def read_cpu_seconds(node):
+    """Includes the threads that have ended."""
+    fields = Path(f"/proc/{node.process.pid}/stat").read_text().split()
+    return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
 
 
 def measure_folders(folders):
