@@ -22,7 +22,19 @@ def test_fill_a_hub(tmp_path):
         cli(hub, "configuration", "create", "all", "--where", "*", "--desired", '{"rate": 1}')
         job = {"jobId": "j", "type": "scheduleUpdateTwin", "queryCondition": "*", "updateTwin": {"tags": {"job": 1}}}
         assert hub.registry.request("PUT", "/jobs/v2/j", job).status == 200
-        load = ("telemetry", "twin-reported", "twin-desired", "c2d", "uploads", "--devices", 4, "--rate", 8, "--size", 40)
+        load = (
+            "telemetry",
+            "twin-reported",
+            "twin-desired",
+            "c2d",
+            "uploads",
+            "--devices",
+            4,
+            "--rate",
+            8,
+            "--size",
+            40,
+        )
         measure("run", *load, *access(hub, "load-"), "--create", "--duration", 1)
         (folder / "answers.json").write_text(json.dumps(read_answers(hub)) + "\n")
     finally:
