@@ -19,7 +19,7 @@ from waiting import until
 
 NODES, AGENTS, KILLED = 5, 4, 2
 DEVICE_BYTES_MAX = 8000
-# The memory of an idle TLS connection without its device (docs/operations/sizing.md).
+# The memory of an idle TLS connection without its device (docs/reference/measurements.md).
 TLS_BYTES = 6000
 # By protocol: the share of the devices, the devices of a connection, and the share of --connect-rate.
 FLEETS = {"mqtt": (0.06, 1, 0.25), "amqp": (0.02, 200, 0.1), "gateway": (0.92, 2000, 1)}
@@ -97,7 +97,7 @@ class Million(HubFiles):
         self.nodes = [self.create_node(number) for number in self.network.addresses]
         self.data = self.nodes[0].data
         self.samples = {}
-        self.console = None
+        self.console = self.unfinished_doubling = None
         os.environ["IRONHUB_DATA_DIR"] = str(self.data)
         os.environ["IRONHUB_LOADTEST_SECRET"] = secrets.token_hex(16)
         # A backtrace for each of 200,000 lost connections would stop the agents for seconds.
@@ -163,6 +163,8 @@ class Million(HubFiles):
                 self.nodes[int(number) - 1].kill()
             case ["start", number]:
                 self.nodes[int(number) - 1].start(wait=False)
+            case ["doubled"]:
+                self.unfinished_doubling = self.request("GET", "/cluster").json["doubling"]
             case ["open", "console"]:
                 self.console = ThreadPoolExecutor().submit(self.open_console)
         self.sample(request)
@@ -211,6 +213,8 @@ class Million(HubFiles):
             if not one["passed"]
         )
         yield from self.console.result()
+        if self.unfinished_doubling:
+            yield f"the command has ended before the doubling: {self.unfinished_doubling}"
         # One of five attempts goes to the killed node.
         returning = self.options.devices / (NODES - 1) / self.options.reconnect_rate + 45
         killed_at = round(KILL * 60 * self.options.minutes)

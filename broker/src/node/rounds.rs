@@ -142,8 +142,10 @@ impl Coordinator {
         let rooms = active.map(|(node, _)| {
             (reports.get(node).map_or(i64::MAX, |report| report.file_room), *node)
         });
+        // A doubling may have begun during the survey. With its partitions and the old layout, it would seem complete.
+        let newest = cluster.replicas().load_layout()?;
         cluster.overview().publish(
-            status::cluster(is_ready, &survey, &table, moves, Some(&layout)),
+            status::cluster(is_ready, &survey, &table, moves, Some(&newest)),
             rooms.collect(),
         );
         if let Err(error) = placement::reconcile(cluster, &survey, &table, &mut self.balancer).await
