@@ -167,7 +167,7 @@ pub struct Load {
     pub offline: Offline,
     /// The number of devices that share a connection.
     pub multiplex: usize,
-    /// Whether the devices receive cloud-to-device messages, methods and desired properties, whatever their scenario is.
+    /// Subscribes the devices to cloud-to-device messages, methods and desired properties, in any scenario.
     #[serde(default)]
     pub subscribe: bool,
     /// For services: the load whose devices get the operations. This load then has no devices of its own.

@@ -303,7 +303,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// The rules that need no threshold. One for errors replaces the rule that there are none, but never permits a lost message.
+/// The default checks. Any error fails a run unless it has a threshold for errors. A lost message always fails it.
 fn list_failures(run: &Run, thresholds: &[Threshold]) -> Vec<Check> {
     let mut failures = Vec::new();
     if run.failure.is_some() || run.interrupted && !thresholds.is_empty() {

@@ -26,7 +26,7 @@ impl<T: Shared> Pool<T> {
         Self((0..count).map(|_| Mutex::new(Slot { connection: Weak::new(), host: None })).collect())
     }
 
-    /// Returns the connection of a device. If there is none, calls `open` with the number of an address.
+    /// Returns the connection of a device. Unless it is open, calls `open` with the index of a host first.
     pub async fn get(
         &self,
         device: &Device,

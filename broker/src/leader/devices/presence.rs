@@ -21,7 +21,8 @@ const PAGE: usize = 256;
 /// Runs until dropped.
 pub(in crate::leader) async fn store_presences(directory: &Directory) {
     let context = directory.context();
-    // The partitions of a node often begin their terms together, but should flush at different times.
+    // The partitions of a node often begin their terms together, but should flush at different times. A step of 23
+    // spreads neighboring partitions over 50 s.
     let offset = Duration::from_secs(23 * context.id().index() as u64 % 50);
     let mut flushes = interval_at(Instant::now() + FLUSH_EVERY - offset, FLUSH_EVERY);
     flushes.set_missed_tick_behavior(MissedTickBehavior::Delay);
