@@ -155,7 +155,7 @@ pub enum Command {
     /// Prepare nodes of the hub for a restart
     #[command(subcommand)]
     Node(cluster::NodeCommand),
-    /// Choose which node leads
+    /// Double the partitions, or move their leaders
     #[command(subcommand)]
     Partition(cluster::PartitionCommand),
     /// Show and change the log level while the hub runs

@@ -2,7 +2,7 @@
 //!
 //! `node/replicas/founder.rs` creates the new partitions, and `leader/dispatch/splits.rs` moves the devices.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use ironhub_api::requests::inspection::GetPositions;
@@ -161,10 +161,10 @@ impl SystemRecords<'_> {
             if let Some((endpoint, ..)) =
                 endpoints.iter().find(|(_, stream, _)| *stream == position.stream)
             {
-                reading
-                    .entry((endpoint.clone(), position.group))
-                    .or_default()
-                    .extend((position.readers > 0).then_some(position.partition));
+                let partitions = reading.entry((endpoint.clone(), position.group)).or_default();
+                if position.readers > 0 {
+                    *partitions.entry(position.partition).or_default() += position.readers;
+                }
             }
         }
         let known = reading.len();
@@ -224,12 +224,26 @@ impl SystemRecords<'_> {
 
 /// The name of an event log, and a consumer group.
 type ReaderKey = (String, String);
-/// The partitions that have a receiver.
-type Readers = BTreeMap<ReaderKey, BTreeSet<PartitionId>>;
+/// The number of receivers of each partition that has any.
+type Readers = BTreeMap<ReaderKey, BTreeMap<PartitionId, u32>>;
 
 /// The new partitions that each consumer group must read, and the last time at which it had any receiver.
 #[derive(Default)]
-struct Consumers(BTreeMap<ReaderKey, (BTreeSet<PartitionId>, Instant)>);
+struct Consumers(BTreeMap<ReaderKey, (BTreeMap<PartitionId, Need>, Instant)>);
+
+/// A new partition needs as many receivers as its parent. Several programs can share a group, and `ironhub events` must not stand
+/// in for a back end.
+struct Need {
+    receivers: u32,
+    /// The last time at which the parent had this many.
+    seen: Instant,
+}
+
+impl Need {
+    fn receivers(&self, now: Instant) -> u32 {
+        if now - self.seen < RESTART_TIME { self.receivers } else { 1 }
+    }
+}
 
 impl Consumers {
     /// `stored` is the last result, which may be from another node. `parents` is the number of partitions before the doubling.
@@ -241,21 +255,29 @@ impl Consumers {
         now: Instant,
     ) -> Vec<UnreadPartitions> {
         for UnreadPartitions { endpoint, consumer_group, partitions } in stored.iter().cloned() {
-            self.0
-                .entry((endpoint, consumer_group))
-                .or_insert((BTreeSet::from_iter(partitions), now));
+            let needed = partitions.into_iter().map(|id| (id, Need { receivers: 1, seen: now }));
+            self.0.entry((endpoint, consumer_group)).or_insert((needed.collect(), now));
         }
         for (key, partitions) in reading {
-            let (needed, seen) = self.0.entry(key.clone()).or_insert((BTreeSet::new(), now));
-            let old = partitions.iter().filter(|partition| partition.exists(parents));
-            needed.extend(old.map(|&parent| Split { parent, modulus: 2 * parents }.child()));
+            let (needed, seen) = self.0.entry(key.clone()).or_insert((BTreeMap::new(), now));
+            for (&parent, &receivers) in partitions.iter().filter(|(id, _)| id.exists(parents)) {
+                let child = Split { parent, modulus: 2 * parents }.child();
+                if needed.get(&child).is_none_or(|need| need.receivers(now) <= receivers) {
+                    needed.insert(child, Need { receivers, seen: now });
+                }
+            }
             *seen = now;
         }
         self.0.retain(|_, (_, seen)| now - *seen < RESTART_TIME);
-        let all = self.0.iter().map(|(key, (needed, _))| UnreadPartitions {
-            endpoint: key.0.clone(),
-            consumer_group: key.1.clone(),
-            partitions: Vec::from_iter(needed - reading.get(key).unwrap_or(&BTreeSet::new())),
+        let all = self.0.iter().map(|(key, (needed, _))| {
+            let unread = needed.iter().filter(|(child, need)| {
+                reading.get(key).and_then(|read| read.get(child)) < Some(&need.receivers(now))
+            });
+            UnreadPartitions {
+                endpoint: key.0.clone(),
+                consumer_group: key.1.clone(),
+                partitions: unread.map(|(child, _)| *child).collect(),
+            }
         });
         all.filter(|unread| !unread.partitions.is_empty()).collect()
     }
@@ -269,7 +291,10 @@ mod tests {
     fn check(steps: &[(u64, &[u32], &[u32])]) {
         let (mut consumers, mut stored, start) = (Consumers::default(), Vec::new(), Instant::now());
         for (second, read, expected) in steps {
-            let read = BTreeSet::from_iter(read.iter().copied().map(PartitionId::Device));
+            let read = BTreeMap::from_iter(
+                read.chunk_by(u32::eq)
+                    .map(|same| (PartitionId::Device(same[0]), same.len() as u32)),
+            );
             let reading =
                 Readers::from_iter((!read.is_empty()).then(|| (ReaderKey::default(), read)));
             stored =
@@ -289,6 +314,17 @@ mod tests {
             (200, &[4], &[6]),
             (201, &[4, 6], &[]),
         ]);
+    }
+
+    #[test]
+    fn one_program_of_a_group_does_not_stand_in_for_another() {
+        check(&[
+            (0, &[0], &[4]),
+            (1, &[0, 0, 4], &[4]),
+            (9, &[0, 4], &[4]),
+            (10, &[0, 0, 4, 4], &[]),
+        ]);
+        check(&[(0, &[0, 0, 4], &[4]), (59, &[0, 4], &[4]), (60, &[0, 4], &[])]);
     }
 
     #[test]
