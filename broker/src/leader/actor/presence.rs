@@ -13,7 +13,7 @@ use ironhub_domain::device::Presence as PresenceRecord;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::Command;
 use ironhub_domain::time::{HubTime, UnixMs};
-use tokio::sync::oneshot;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::events::connection_event;
 use super::identities::{Identities, report_unreadable};
@@ -152,9 +152,10 @@ impl Presence {
         received: HubTime,
         reply: Reply<()>,
     ) -> (StoredSignal, u64) {
-        let login = Some((received, reply));
-        let stored = self.store_connection(identities, module, "connected", model_id, login);
-        (stored, self.get_or_restore(identities, module).sequence)
+        let update =
+            self.change_connection(identities, module, "connected", model_id, Some(received));
+        let sequence = update.presence.sequence;
+        (propose(identities.context(), update, Some(reply), None), sequence)
     }
 
     /// `reason` is `None` if the client closed the connection.
@@ -168,7 +169,41 @@ impl Presence {
         if reason == Some(CloseReason::NodeLost) {
             record_loss(identities, module);
         }
-        self.store_connection(identities, module, reason_text(reason), model_id, None)
+        let context = identities.context();
+        // After a move of the leader, all its sessions end here.
+        if !context.partition().has_lead() {
+            self.get_or_restore(identities, module).note_connection(now());
+            return never_stored();
+        }
+        let update =
+            self.change_connection(identities, module, reason_text(reason), model_id, None);
+        let turn = context.deferred_presences().take_turn();
+        // The hub itself limits the rate at which it closes connections.
+        if turn.is_some() || reason.is_some() {
+            return propose(context, update, None, turn);
+        }
+        context.deferred_presences().insert(update);
+        never_stored()
+    }
+
+    /// Proposes the deferred update of the identity, unless a newer one has followed: its event would be out of order.
+    pub(super) fn store_deferred(
+        &mut self,
+        identities: &Identities,
+        module: Option<&ModuleId>,
+        reply: Option<Reply<()>>,
+    ) -> Option<StoredSignal> {
+        let sequence = self.get_or_restore(identities, module).sequence;
+        let update = identities.context().deferred_presences().remove(&identities.id(module))?;
+        (update.presence.sequence == sequence)
+            .then(|| propose(identities.context(), update, reply, None))
+    }
+
+    /// Before a deletion, which would discard the events of the deferred updates.
+    pub(super) fn store_all_deferred(&mut self, identities: &Identities) {
+        for identity in identities.context().deferred_presences().list_of(identities.device_id()) {
+            self.store_deferred(identities, identity.module.as_ref(), None);
+        }
     }
 
     /// Stores only the event of a disconnect, because a deleted identity has no presence record.
@@ -220,7 +255,9 @@ impl Presence {
             .ok()
             .filter(|record| record.last_activity < last_activity)?;
         let record = PresenceRecord { last_activity, ..record };
-        Some(store(identities, module, record, None, Some(unsaved), reply))
+        self.store_deferred(identities, module, None);
+        let update = encode(identities, module, record, None, Some(unsaved));
+        Some(propose(identities.context(), update, reply, None))
     }
 
     /// The sequence number of the device continues if it is created again.
@@ -245,36 +282,35 @@ impl Presence {
         self.0.get_or_insert_with(module, || IdentityPresence::restore(identities, module).0)
     }
 
-    /// Only a connect has a `login`: the time at which it was received, and the reply to it.
-    fn store_connection(
+    /// Only a connect has `login_received`.
+    fn change_connection(
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
         reason: &str,
         model_id: Option<String>,
-        login: Option<(HubTime, Reply<()>)>,
-    ) -> StoredSignal {
+        login_received: Option<HubTime>,
+    ) -> PresenceUpdate {
+        self.store_deferred(identities, module, None);
         let now = now();
-        let (login_received, reply) = login.unzip();
-        let connected = reply.is_some();
+        let connected = login_received.is_some();
         let presence = self.get_or_restore(identities, module);
-        presence.is_awaited = false;
+        presence.note_connection(now);
         if connected {
             presence.last_activity = now;
         }
-        presence.connection_updated = now;
         let record = PresenceRecord {
             connected,
             connection_updated: now,
             last_activity: presence.last_activity,
-            sequence: presence.next_sequence(now),
+            sequence: presence.sequence,
             model_id,
             login_received,
         };
         // This update contains the last activity, too.
         let unsaved = presence.unsaved.take();
         let event = connection_event(identities, module, connected, record.sequence, reason, now);
-        store(identities, module, record, event, unsaved, reply)
+        encode(identities, module, record, event, unsaved)
     }
 }
 
@@ -311,9 +347,16 @@ impl IdentityPresence {
             };
             let event =
                 connection_event(identities, module, false, presence.sequence, NODE_STOPPED, at);
-            stored = Some(store(identities, module, record, event, None, None));
+            let update = encode(identities, module, record, event, None);
+            stored = Some(propose(identities.context(), update, None, None));
         }
         (presence, stored)
+    }
+
+    fn note_connection(&mut self, now: UnixMs) {
+        self.is_awaited = false;
+        self.connection_updated = now;
+        self.next_sequence(now);
     }
 
     /// Returns the sequence number for a connect or disconnect at this time.
@@ -330,52 +373,60 @@ fn record_loss(identities: &Identities, module: Option<&ModuleId>) {
     device_log::record(report.with_identity(identities.id(module)));
 }
 
+/// Includes a deferred disconnect, which can outlast the actor.
 fn load_record(
     identities: &Identities,
     module: Option<&ModuleId>,
 ) -> Result<PresenceRecord, HubError> {
-    identities.context().presence(&identities.id(module))
+    let (context, identity) = (identities.context(), identities.id(module));
+    let deferred = context.deferred_presences().presence(&identity);
+    let stored = context.presence(&identity)?;
+    // Without a stored connect, the identity was deleted since.
+    let is_current = |deferred: &PresenceRecord| {
+        stored.connected && !deferred.connected && deferred.sequence > stored.sequence
+    };
+    Ok(deferred.filter(is_current).unwrap_or(stored))
 }
 
-/// Proposes an update of the record. `unsaved` is dropped when the record contains the update.
-fn store(
+fn never_stored() -> StoredSignal {
+    oneshot::channel().1
+}
+
+fn encode(
     identities: &Identities,
     module: Option<&ModuleId>,
     presence: PresenceRecord,
     event: Option<EventContext>,
     unsaved: Option<UnsavedActivity>,
-    reply: Option<Reply<()>>,
-) -> StoredSignal {
-    let context = identities.context();
-    // After a move of the leader, all its sessions end here.
-    if reply.is_none() && !context.partition().has_lead() {
-        return oneshot::channel().1;
-    }
+) -> PresenceUpdate {
     let identity = identities.id(module);
-    let sequence = presence.sequence;
-
     let command =
-        context.encode(&Command::UpdatePresence { identity: identity.clone(), presence }, event);
-    propose(context, PresenceUpdate { identity, sequence, command }, unsaved, reply)
+        Command::UpdatePresence { identity: identity.clone(), presence: presence.clone() };
+    PresenceUpdate {
+        identity,
+        presence,
+        command: identities.context().encode(&command, event),
+        unsaved,
+    }
 }
 
-pub(super) fn propose(
+fn propose(
     context: &PartitionContext,
-    update: PresenceUpdate,
-    unsaved: Option<UnsavedActivity>,
+    mut update: PresenceUpdate,
     reply: Option<Reply<()>>,
+    turn: Option<OwnedSemaphorePermit>,
 ) -> StoredSignal {
-    let refused = context.refused_presences().clone();
+    let deferred = context.deferred_presences().clone();
     let (applied, stored) = oneshot::channel();
     context.propose_encoded(update.command.clone(), move |outcome| {
-        drop(unsaved);
+        drop((turn, update.unsaved.take()));
         if let Some(reply) = reply {
             let _ = reply.send(outcome.as_ref().map(drop).map_err(Clone::clone));
         }
         let device = &update.identity.device;
         match outcome {
             Ok(_) => drop(applied.send(())),
-            Err(HubError::Busy) => refused.insert(update),
+            Err(HubError::Busy) => deferred.insert(update),
             // Each connected device causes one of these when another node takes over.
             Err(error @ (HubError::NoLeader { .. } | HubError::OutcomeUnknown)) => {
                 tracing::debug!(%device, %error, "failed to store a presence record");

@@ -13,10 +13,10 @@ use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Twin;
 use tokio::sync::oneshot;
 
+use super::deferred_presences::DeferredPresences;
 use super::facts::NodeFacts;
 use super::in_flight::Budget;
 use super::recent_activity::RecentActivity;
-use super::refused_presences::RefusedPresences;
 use super::resumes::Resumes;
 use crate::partition::reader::hub_error;
 use crate::partition::{Partition, commands, records};
@@ -29,7 +29,7 @@ pub(crate) struct PartitionContext {
     facts: Arc<NodeFacts>,
     budget: Arc<Budget>,
     recent_activity: Arc<RecentActivity>,
-    refused_presences: Arc<RefusedPresences>,
+    deferred_presences: Arc<DeferredPresences>,
     resumes: Resumes,
     /// The split that would outdate this context, if this node leads.
     next_split: Option<Split>,
@@ -58,7 +58,7 @@ impl PartitionContext {
             facts,
             budget,
             recent_activity,
-            refused_presences: Arc::default(),
+            deferred_presences: Arc::default(),
             resumes,
         })
     }
@@ -103,8 +103,8 @@ impl PartitionContext {
         &self.recent_activity
     }
 
-    pub(crate) fn refused_presences(&self) -> &Arc<RefusedPresences> {
-        &self.refused_presences
+    pub(crate) fn deferred_presences(&self) -> &Arc<DeferredPresences> {
+        &self.deferred_presences
     }
 
     /// Reads applied records.

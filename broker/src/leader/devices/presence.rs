@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use futures_util::{StreamExt, stream};
+use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use crate::clock;
 use crate::leader::actor::Directory;
-use crate::leader::context::PresenceUpdate;
 use crate::leader::run_blocking;
 
 /// Interval in which the last activity of connected identities is stored.
@@ -35,22 +34,31 @@ pub(in crate::leader) async fn store_presences(directory: &Directory) {
     let retry = async {
         loop {
             clock::sleep_aligned(RETRY_EVERY).await;
-            retry_refused(directory).await;
+            store_deferred(directory).await;
         }
     };
     tokio::join!(flush, retry);
 }
 
-/// Follows the order of the records, so that each replica reads each block of them once.
-pub(in crate::leader) async fn flush_activities(directory: &Directory) {
-    let activity = directory.context().recent_activity().clone();
-    for page in run_blocking(move || activity.list()).await.unwrap_or_default().chunks(PAGE) {
+/// `identities` have the order of their records, so that each replica reads each block of them once.
+async fn store_in_pages<F: Future>(
+    directory: &Directory,
+    identities: &[IdentityId],
+    store: impl Fn(IdentityId) -> F,
+) {
+    for page in identities.chunks(PAGE) {
         let began = std::time::Instant::now();
-        join_all(page.iter().map(|identity| flush_activity(directory, identity.clone()))).await;
+        join_all(page.iter().cloned().map(&store)).await;
         if page.len() == PAGE {
             directory.context().partition().pause_after(began).await;
         }
     }
+}
+
+pub(in crate::leader) async fn flush_activities(directory: &Directory) {
+    let activity = directory.context().recent_activity().clone();
+    let identities = run_blocking(move || activity.list()).await.unwrap_or_default();
+    store_in_pages(directory, &identities, |identity| flush_activity(directory, identity)).await;
 }
 
 async fn flush_activity(directory: &Directory, IdentityId { device, module }: IdentityId) {
@@ -61,13 +69,22 @@ async fn flush_activity(directory: &Directory, IdentityId { device, module }: Id
     }
 }
 
-pub(in crate::leader) async fn retry_refused(directory: &Directory) {
-    let updates = directory.context().refused_presences().take();
-    stream::iter(updates).for_each_concurrent(PAGE, |update| retry(directory, update)).await;
+pub(in crate::leader) async fn store_deferred(directory: &Directory) {
+    let identities = directory.context().deferred_presences().list();
+    store_in_pages(directory, &identities, |identity| store_update(directory, identity)).await;
 }
 
-async fn retry(directory: &Directory, update: PresenceUpdate) {
-    if let Ok(device) = directory.handle_if_registered(&update.identity.device) {
-        let _ = device.ask(|actor, reply, ctx| actor.retry_presence(update, reply, ctx)).await;
+async fn store_update(directory: &Directory, identity: IdentityId) {
+    match directory.handle_if_registered(&identity.device) {
+        Ok(device) => {
+            let module = identity.module;
+            let _ = device
+                .ask(move |actor, reply, ctx| {
+                    actor.store_deferred_presence(module.as_ref(), reply, ctx)
+                })
+                .await;
+        }
+        Err(HubError::Busy) => {}
+        Err(_) => drop(directory.context().deferred_presences().remove(&identity)),
     }
 }

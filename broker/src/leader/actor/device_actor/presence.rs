@@ -6,9 +6,8 @@ use ironhub_api::session::CloseReason;
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
-use crate::leader::actor::presence::{self, StoredSignal};
+use crate::leader::actor::presence::StoredSignal;
 use crate::leader::actor::reply::Reply;
-use crate::leader::context::PresenceUpdate;
 
 impl DeviceActor {
     /// Loads the presence, and stores a disconnect that the last run of the hub could not store.
@@ -66,19 +65,19 @@ impl DeviceActor {
         }
     }
 
-    /// Proposes a refused update again, unless a newer one has followed: its event would be out of order.
-    pub(crate) fn retry_presence(
+    /// Drops `reply` if there is nothing to store.
+    pub(crate) fn store_deferred_presence(
         &mut self,
-        update: PresenceUpdate,
+        module: Option<&ModuleId>,
         reply: Reply<()>,
         ctx: &mut Ctx,
     ) {
-        let module = update.identity.module.clone();
-        if self.identities.check_registered(module.as_ref()).is_ok()
-            && self.presence.is_latest(&self.identities, module.as_ref(), update.sequence)
+        if self.identities.check_registered(module).is_err() {
+            self.identities.context().deferred_presences().remove(&self.identities.id(module));
+        } else if let Some(stored) =
+            self.presence.store_deferred(&self.identities, module, Some(reply))
         {
-            let stored = presence::propose(self.identities.context(), update, None, Some(reply));
-            self.configure_after_presence(module.as_ref(), stored, ctx);
+            self.configure_after_presence(module, stored, ctx);
         }
     }
 

@@ -109,6 +109,7 @@ impl DeviceActor {
     }
 
     pub(crate) fn delete(&mut self, precondition: IfMatch, reply: Reply<()>, ctx: &mut Ctx) {
+        self.presence.store_all_deferred(&self.identities);
         let delete =
             Command::DeleteDevice { id: self.identities.device_id().clone(), precondition };
         let event = lifecycle_event(&self.identities, None, false, now());
@@ -125,6 +126,7 @@ impl DeviceActor {
         reply: Reply<()>,
         ctx: &mut Ctx,
     ) {
+        self.presence.store_all_deferred(&self.identities);
         let device = self.identities.device_id().clone();
         let delete = Command::DeleteModule { device, module: module.clone(), precondition };
         let event = lifecycle_event(&self.identities, Some(&module), false, now());

@@ -7,7 +7,7 @@ use ironhub_domain::registry::IfMatch;
 
 use crate::hub::test_hub::*;
 use crate::leader::context::PresenceUpdate;
-use crate::leader::devices::presence::{flush_activities, retry_refused};
+use crate::leader::devices::presence::{flush_activities, store_deferred};
 use crate::leader::tests::run_with_hub;
 use crate::partition::{commands, records};
 
@@ -110,13 +110,35 @@ fn a_refused_update_is_stored_later_unless_a_newer_one_has_followed() {
             for sequence in [sequence, 1] {
                 let update = PresenceUpdate {
                     identity: device().clone(),
-                    sequence,
+                    presence: Presence { sequence, ..changed.clone() },
                     command: command.clone(),
+                    unsaved: None,
                 };
-                directory.context().refused_presences().insert(update);
+                directory.context().deferred_presences().insert(update);
             }
-            retry_refused(&directory).await;
+            store_deferred(&directory).await;
             assert_eq!(&presence(&hub, true, 1).await, expected);
         }
+    });
+}
+
+#[test]
+fn a_disconnect_without_a_turn_is_visible_at_once_and_stored_later() {
+    run_with_hub(async |hub| {
+        let directory = hub.state.directory(&device().device);
+        let deferred = directory.context().deferred_presences();
+        let _turns = Vec::from_iter(std::iter::from_fn(|| deferred.take_turn()));
+        let mut sequence = 0;
+        for _ in 0..2 {
+            let client = hub.connect(device()).await;
+            assert_eq!(deferred.list(), [], "a connect follows the disconnect before it");
+            let up = presence(&hub, true, sequence + 1).await;
+            drop(client);
+            assert!(!hub.device_view().await.connected);
+            assert_eq!(directory.context().presence(device()), Ok(up));
+            sequence = deferred.presence(device()).unwrap().sequence;
+        }
+        store_deferred(&directory).await;
+        assert_eq!(presence(&hub, false, 1).await.sequence, sequence);
     });
 }
