@@ -2,6 +2,9 @@
 
 import asyncio
 import ssl
+import time
+import threading
+import queue
 import struct
 
 from azure.eventhub.exceptions import ConnectionLostError
@@ -33,6 +36,22 @@ def test_epochs_apply_per_consumer_group(new_hub):
     finally:
         for receiver in receivers:
             receiver.close()
+
+
+def test_a_consumer_in_python_may_serve_other_partitions_during_its_login(new_hub):
+    hub = new_hub("--limits-handshake-seconds", "2", "--hub-partitions", "1").start()
+    eventhub.send(hub.device("sender"), 1)
+    results = queue.Queue()
+    with eventhub.client(hub) as client:
+        options = {
+            # Without an event, the client calls this after each frame of its login.
+            "on_event": lambda _, event: results.put("event") if event else time.sleep(0.7),
+            "on_error": lambda _, error: results.put(error),
+            "max_wait_time": 1e-6,
+            "starting_position": "-1",
+        }
+        threading.Thread(target=client.receive, kwargs=options, daemon=True).start()
+        assert results.get(timeout=LIMIT) == "event"
 
 
 async def test_clients_without_a_handshake_are_disconnected(new_hub):

@@ -4,6 +4,10 @@
 
 use ironhub_wire::amqp::{Error, Open, Symbol, condition};
 
+/// The Python SDK gets this multiple of the usual time for its login. Its synchronous client reads one frame of each connection in
+/// turn, and waits 0.2 s for each idle one. With 32 partitions, it would never get one back that it has lost.
+pub(super) const PYTHON_LOGIN_FACTOR: u32 = 10;
+
 /// Errors that the next attempt gets, too. After others, for example while another node takes over, the SDK must try again:
 /// it then continues at its position, which it forgets when its link is stolen.
 const PERMANENT: [&str; 3] =

@@ -60,7 +60,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 self.is_python_event_sdk = event_sdk::is_python(&open);
                 tracing::debug!(container = %open.container_id, hostname = ?open.hostname, "AMQP connection opened");
                 if !self.grants.any(clock::now()) {
-                    self.token_due = Some(Instant::now() + self.context.options.handshake_timeout);
+                    let mut time = self.context.options.handshake_timeout;
+                    if self.is_python_event_sdk {
+                        time *= event_sdk::PYTHON_LOGIN_FACTOR;
+                        self.login.allow(time);
+                    }
+                    self.token_due = Some(Instant::now() + time);
                 }
             }
             Event::Attach { link, attach } => self.on_attach(link, &attach),
