@@ -31,10 +31,10 @@ STEPS = [
     (0.034, "ironhub policy renew-key iothubowner --key secondary >/dev/null"),
     (0.038, "touch open-console"),
     (KILL, f"touch kill-{KILLED}"),
-    (0.20, f"touch start-{KILLED}"),
-    (0.24, f"touch start-{NODES + 1}"),
-    (0.30, "touch doubling && ironhub partition double --to 64 && touch doubled"),
-    (0.55, """ironhub configuration create all --where '*' --desired '{"interval":300}' >/dev/null"""),
+    (0.25, f"touch start-{KILLED}"),
+    (0.29, f"touch start-{NODES + 1}"),
+    (0.35, "touch doubling && ironhub partition double --to 64 && touch doubled"),
+    (0.52, """ironhub configuration create all --where '*' --desired '{"interval":300}' >/dev/null"""),
     (0.99, "touch end"),
 ]
 # The requests of the console's pages whose work could grow with the number of devices.

@@ -57,6 +57,10 @@ impl Client {
         Ok(Self { connection, session })
     }
 
+    pub async fn begin_session(&mut self) -> anyhow::Result<SessionHandle<()>> {
+        Ok(fe2o3_amqp::Session::begin(&mut self.connection).await?)
+    }
+
     pub async fn put_token(&mut self, audience: &str, token: &str) -> anyhow::Result<()> {
         let properties = [
             ("operation", "put-token"),
@@ -132,7 +136,7 @@ impl Channel {
             pool.get(device, async |index| Ok(Rc::new(Mutex::new(open(index).await?)))).await?;
         let mut client = shared.lock().await;
         log_in(&mut client).await?;
-        let session = fe2o3_amqp::Session::begin(&mut client.connection).await?;
+        let session = client.begin_session().await?;
         Ok(Self::Shared { session, _client: shared.clone() })
     }
 

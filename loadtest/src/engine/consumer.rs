@@ -10,13 +10,14 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use fe2o3_amqp::Receiver;
 use fe2o3_amqp::link::receiver::CreditMode;
+use fe2o3_amqp::session::SessionHandle;
 use fe2o3_amqp::types::messaging::{Body, Source};
 use fe2o3_amqp::types::primitives::{Symbol, Value};
 use futures_util::future::try_join_all;
 use serde_amqp::described::Described;
 use serde_amqp::descriptor::Descriptor;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::amqp::{self, Client};
 use super::message::Stamp;
@@ -27,7 +28,10 @@ use crate::plan::Scenario;
 const FILTER: &str = "apache.org:selector-filter:string";
 /// The default prefetch count of the Event Hubs SDKs.
 const CREDIT: u32 = 300;
-const RECONNECT_DELAY: Duration = Duration::from_millis(500);
+/// The shortest time between two attempts to connect.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(500);
+/// The library attaches the receivers of a session one after the other, and each waits for the leader of its partition.
+const SESSIONS_MAX: usize = 8;
 /// Time between checks for new partitions.
 const DISCOVER_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -39,6 +43,15 @@ struct Consumer {
     number: usize,
     /// Each partition, with the sequence number of its last received event.
     positions: Vec<(usize, Cell<i64>)>,
+}
+
+struct Links {
+    client: Client,
+    /// The name of the event hub.
+    name: String,
+    sessions: Vec<SessionHandle<()>>,
+    /// In the order of [`Consumer::positions`].
+    receivers: Vec<Receiver>,
 }
 
 /// Starts the consumers of a load. Returns the number of their receivers.
@@ -122,27 +135,19 @@ impl Consumer {
         Ok(positions)
     }
 
-    async fn attach(&self) -> anyhow::Result<(Client, String, Vec<Receiver>)> {
+    async fn attach(&self) -> anyhow::Result<Links> {
         let attaching = async {
             let (mut client, name) = self.open().await?;
-            let group =
-                self.worker.job.plan.loads[self.load].group.as_deref().unwrap_or("$Default");
-            let mut receivers = Vec::new();
-            for (partition, position) in &self.positions {
-                let selector =
-                    format!("amqp.annotation.x-opt-sequence-number > '{}'", position.get());
-                let descriptor = Descriptor::Name(Symbol::from(FILTER));
-                let filter = Described { descriptor, value: Value::String(selector) };
-                let source = Source::builder()
-                    .address(format!("{name}/ConsumerGroups/{group}/Partitions/{partition}"))
-                    .add_to_filter(FILTER, filter);
-                let receiver = Receiver::builder()
-                    .name(format!("partition-{partition}"))
-                    .source(source.build())
-                    .credit_mode(CreditMode::Auto(CREDIT));
-                receivers.push(receiver.attach(&mut client.session).await?);
+            let parts = self.positions.chunks(self.positions.len().div_ceil(SESSIONS_MAX).max(1));
+            let mut sessions = Vec::new();
+            for _ in 0..parts.len() {
+                sessions.push(client.begin_session().await?);
             }
-            Ok((client, name, receivers))
+            let parts = sessions.iter_mut().zip(parts);
+            let parts =
+                parts.map(|(session, positions)| self.attach_receivers(session, &name, positions));
+            let receivers = try_join_all(parts).await?.into_iter().flatten().collect();
+            Ok(Links { client, name, sessions, receivers })
         };
         timeout(self.worker.timeout(), attaching)
             .await
@@ -150,7 +155,31 @@ impl Consumer {
             .context("connect: no answer in time")?
     }
 
-    async fn run(mut self, links: (Client, String, Vec<Receiver>)) {
+    async fn attach_receivers(
+        &self,
+        session: &mut SessionHandle<()>,
+        name: &str,
+        positions: &[(usize, Cell<i64>)],
+    ) -> anyhow::Result<Vec<Receiver>> {
+        let group = self.worker.job.plan.loads[self.load].group.as_deref().unwrap_or("$Default");
+        let mut receivers = Vec::new();
+        for (partition, position) in positions {
+            let selector = format!("amqp.annotation.x-opt-sequence-number > '{}'", position.get());
+            let descriptor = Descriptor::Name(Symbol::from(FILTER));
+            let filter = Described { descriptor, value: Value::String(selector) };
+            let source = Source::builder()
+                .address(format!("{name}/ConsumerGroups/{group}/Partitions/{partition}"))
+                .add_to_filter(FILTER, filter);
+            let receiver = Receiver::builder()
+                .name(format!("partition-{partition}"))
+                .source(source.build())
+                .credit_mode(CreditMode::Auto(CREDIT));
+            receivers.push(receiver.attach(session).await?);
+        }
+        Ok(receivers)
+    }
+
+    async fn run(mut self, links: Links) {
         // Stored events must not be read before the measurement.
         let plan = &self.worker.job.plan;
         let start = if plan.has(Scenario::Telemetry) { 0 } else { u64::from(plan.warmup) * SECOND };
@@ -159,8 +188,9 @@ impl Consumer {
         }
         let mut links = Ok(links);
         loop {
+            let attempted = Instant::now();
             let result = async {
-                let (mut client, name, receivers) = links?;
+                let Links { mut client, name, sessions: _sessions, receivers } = links?;
                 let receivers = receivers.into_iter().zip(&self.positions);
                 let all = receivers.map(|(receiver, (_, position))| self.read(receiver, position));
                 let ended = tokio::select! {
@@ -175,7 +205,7 @@ impl Consumer {
                     .extend(new.into_iter().map(|partition| (partition, Cell::new(-1)))),
                 Err(error) => {
                     self.worker.count_error(self.load, &error);
-                    sleep(RECONNECT_DELAY).await;
+                    sleep_until(attempted + RECONNECT_INTERVAL).await;
                 }
             }
             links = self.attach().await;

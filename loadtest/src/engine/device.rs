@@ -223,10 +223,9 @@ impl Device {
         }
     }
 
-    /// No more operations become due. The task ends after those that are due.
+    /// No more operations become due. The task ends after those that are due, or with the next [`Self::wake`].
     pub fn finish(&self) {
         self.is_finishing.set(true);
-        self.wake();
     }
 
     pub fn wake(&self) {

@@ -14,6 +14,9 @@ use crate::timer::Timer;
 
 /// Operations are due at multiples of this time, which limits the number of timer events.
 const RESOLUTION: u64 = 200_000;
+/// Idle devices end in batches. Hundreds of thousands at once would stop the thread, and add seconds to the last latencies.
+const FINISH_BATCH: usize = 500;
+const FINISH_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct Schedule {
     from: u64,
@@ -118,8 +121,16 @@ pub async fn pace(group: &Rc<Group>, devices: &[Rc<Device>]) -> io::Result<()> {
     };
     if group.load.has_own_devices() {
         devices.iter().for_each(|device| device.finish());
+        tokio::task::spawn_local(wake_in_batches(group.clone(), devices.to_vec()));
     }
     result
+}
+
+async fn wake_in_batches(group: Rc<Group>, devices: Vec<Rc<Device>>) {
+    for batch in devices.chunks(FINISH_BATCH) {
+        batch.iter().for_each(|device| device.wake());
+        let _ = tokio::time::timeout(FINISH_PAUSE, group.worker.wait_for_stop()).await;
+    }
 }
 
 async fn release_all(group: &Rc<Group>, devices: &[Rc<Device>]) -> io::Result<()> {
