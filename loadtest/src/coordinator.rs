@@ -19,7 +19,7 @@ use crate::engine::{self, Event, Job, Phase};
 use crate::hub::{Hub, HubArgs};
 use crate::plan::{Command, Load, Plan};
 use crate::results::{CommandResult, Run};
-use crate::scenario::{SAMPLE_INTERVAL, bar, second_interrupt, time_bar};
+use crate::scenario::{SAMPLE_INTERVAL, bar, second_interrupt, time_bar, wait_for_interrupt};
 use crate::verdict::Verdict;
 
 mod ledger;
@@ -125,7 +125,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
     };
     tokio::select! {
         result = coordinator.wait_until_ready() => result?,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted while connecting"),
+        () = wait_for_interrupt() => bail!("interrupted while connecting"),
     }
     let started = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let epoch = Instant::now() + START_DELAY;
@@ -140,7 +140,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         // The run has ended within its last second.
         readings.push(monitor.read().await);
     }
-    let commands = coordinator.end_commands().await;
+    let commands = coordinator.end_commands(interrupted).await;
     let (loads, generator) = coordinator.merger.finish(end, !interrupted, setup.agents.len());
     let mut run = Run {
         verdict: Verdict::default(),
@@ -217,7 +217,7 @@ impl Coordinator<'_> {
         let mut end = self.plan.warmup + self.plan.duration;
         let bar = time_bar(Duration::from_secs(end.into()));
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
-        let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
+        let mut interrupt = std::pin::pin!(wait_for_interrupt());
         let mut is_interrupted = false;
         let mut idle = 0;
         // The second in which the last operation ended.
@@ -247,7 +247,7 @@ impl Coordinator<'_> {
                     Event::Connecting(_) | Event::Ready { .. } => bail!("unexpected event"),
                 },
                 _ = ticks.tick() => bar.set_position(epoch.elapsed().as_millis() as u64),
-                _ = &mut interrupt, if !is_interrupted => {
+                () = &mut interrupt, if !is_interrupted => {
                     is_interrupted = true;
                     end = end.min(epoch.elapsed().as_secs() as u32);
                     self.control.send_replace(Phase::Stop);
@@ -291,11 +291,20 @@ impl Coordinator<'_> {
     }
 
     /// Waits for the commands, at most for the timeout of the plan.
-    async fn end_commands(&mut self) -> Vec<CommandResult> {
+    async fn end_commands(&mut self, is_interrupted: bool) -> Vec<CommandResult> {
         let deadline = Instant::now() + Duration::from_secs(self.plan.timeout.into());
         let mut results = Vec::new();
         for (Command { at, run }, process) in &mut self.commands {
-            let Some(process) = process else { continue };
+            let Some(process) = process else {
+                let status = "not started, because the run had ended".to_owned();
+                results.extend((!is_interrupted).then(|| CommandResult {
+                    at: *at,
+                    run: run.clone(),
+                    status,
+                    failed: true,
+                }));
+                continue;
+            };
             while matches!(process.try_wait(), Ok(None)) && Instant::now() < deadline {
                 tokio::time::sleep(SAMPLE_INTERVAL).await;
             }

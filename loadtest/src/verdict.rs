@@ -313,6 +313,9 @@ fn list_failures(run: &Run, thresholds: &[Threshold]) -> Vec<Check> {
             run.failure.clone().unwrap_or("interrupted".into()),
         ));
     }
+    if !run.interrupted && run.loads.iter().all(|load| load.total() == 0) {
+        failures.push(("run", "measures an operation", "none after the warm-up".into()));
+    }
     for LoadResult { load, errors, lost, .. } in &run.loads {
         let has_limit = thresholds.iter().any(|threshold| {
             threshold.metric == Metric::Errors && threshold.applies_to(Some(&load.name))
@@ -321,7 +324,7 @@ fn list_failures(run: &Run, thresholds: &[Threshold]) -> Vec<Check> {
             failures.push((
                 &load.name,
                 "receives each acknowledged message",
-                format!("{} missing", group_digits(*lost)),
+                format!("{} missing, or routed to another endpoint", group_digits(*lost)),
             ));
         } else if errors.total() > 0 && !has_limit {
             failures.push((&load.name, "no errors", group_digits(errors.total())));
@@ -404,6 +407,13 @@ mod tests {
             );
             assert_eq!(verdict.passed, passed, "{threshold}: {verdict}");
         }
+    }
+
+    #[test]
+    fn a_run_without_operations_fails() {
+        let mut run = create_run(50.0, 0, 0);
+        run.loads[0].succeeded = 0;
+        assert!(!Verdict::new(&run, &[], None).passed);
     }
 
     #[test]

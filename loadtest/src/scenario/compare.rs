@@ -11,6 +11,7 @@ use crate::coordinator::{self, Setup};
 use crate::plan::{Auth, Plan, Protocol, name_of};
 use crate::report::row;
 use crate::results::{Comparison, Ratio, Results, Run, number};
+use crate::scenario::wait_for_interrupt;
 
 mod peer;
 
@@ -79,7 +80,7 @@ pub async fn run(mut args: CompareArgs) -> anyhow::Result<bool> {
         let is_plain = protocol == Protocol::MqttTcp;
         let peer = tokio::select! {
             peer = Peer::start(args.peer, &program, &args.peer_dir, is_plain) => peer?,
-            _ = tokio::signal::ctrl_c() => break,
+            () = wait_for_interrupt() => break,
         };
         let peer_plan = Plan { name: format!("{name} {round}"), ..plan.clone() };
         let run = coordinator::measure(&peer.setup(&args.setup), &peer_plan, &[]).await?;

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until};
 
-use super::{ProcessMonitor, SAMPLE_INTERVAL, bar, check_files, time_bar};
+use super::{ProcessMonitor, SAMPLE_INTERVAL, bar, check_files, time_bar, wait_for_interrupt};
 use crate::process::Usage;
 use crate::report::{ConnectReport, Errors, Latencies};
 use crate::scenario::d2c::rate;
@@ -248,7 +248,7 @@ impl Clients {
             message = self.messages.recv() => {
                 message.flatten().context("a client process ended unexpectedly")
             }
-            _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+            () = wait_for_interrupt() => bail!("interrupted"),
         }
     }
 
@@ -304,7 +304,7 @@ impl Clients {
         loop {
             tokio::select! {
                 () = sleep_until((start + length).into()) => break,
-                _ = tokio::signal::ctrl_c() => break,
+                () = wait_for_interrupt() => break,
                 () = sleep(SAMPLE_INTERVAL) => {}
             }
             bar.set_position(u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX));

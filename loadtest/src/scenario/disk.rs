@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::bar;
 use crate::duration;
 use crate::report::{Latencies, LatencySummary, group_digits, row};
+use crate::scenario::wait_for_interrupt;
 
 /// Bytes per write of the latency test.
 const APPEND_BYTES: usize = 4 * 1024;
@@ -76,7 +77,7 @@ pub async fn run(args: DiskArgs) -> anyhow::Result<bool> {
     // The first Ctrl-C is ignored, so that the file is deleted at the end. The tests are short.
     let report = tokio::select! {
         report = measuring => report??,
-        never = async { let _ = tokio::signal::ctrl_c().await; super::second_interrupt().await } =>
+        never = async { wait_for_interrupt().await; super::second_interrupt().await } =>
             match never {},
     };
     if json {

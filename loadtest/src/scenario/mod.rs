@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::process::{self, ProcessError, Usage};
 use crate::report::ProcessReport;
@@ -92,9 +93,18 @@ impl ProcessMonitor {
     }
 }
 
+/// Waits for Ctrl-C, or for the SIGTERM with which build servers and Kubernetes end a job.
+pub async fn wait_for_interrupt() {
+    let terminated = async { signal(SignalKind::terminate()).ok()?.recv().await };
+    tokio::select! {
+        _ = tokio::signal::ctrl_c() => {}
+        Some(()) = terminated => {}
+    }
+}
+
 /// Exits at the next Ctrl-C. Call this after the first Ctrl-C, which the scenarios handle.
 pub async fn second_interrupt() -> std::convert::Infallible {
-    let _ = tokio::signal::ctrl_c().await;
+    wait_for_interrupt().await;
     eprintln!("interrupted twice, exiting immediately");
     std::process::exit(130);
 }

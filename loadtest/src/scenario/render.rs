@@ -47,6 +47,16 @@ pub struct GateArgs {
 }
 
 impl GateArgs {
+    pub fn check_output(&self, output: &OutputArgs) -> anyhow::Result<()> {
+        let [baseline, output] =
+            [&self.baseline, &output.output].map(|path| path.as_ref()?.canonicalize().ok());
+        ensure!(
+            baseline.is_none() || baseline != output,
+            "--output must differ from --baseline, or a failed run would become the baseline"
+        );
+        Ok(())
+    }
+
     /// Returns the baseline for a run with this name and these loads. Finds mistakes before the run.
     pub fn prepare(&self, name: &str, loads: &[&str]) -> anyhow::Result<Option<Run>> {
         for load in self.thresholds.iter().flat_map(|threshold| &threshold.load) {

@@ -223,6 +223,7 @@ pub async fn run(mut args: RunArgs) -> anyhow::Result<bool> {
     } else {
         plans.push((file.plan()?, None));
     }
+    args.gate.check_output(&args.output)?;
     args.gate.thresholds.append(&mut file.thresholds);
     let baselines = plans.iter().map(|(plan, _)| {
         args.gate.prepare(&plan.name, &Vec::from_iter(plan.loads.iter().map(|load| &*load.name)))

@@ -10,6 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 
 use crate::mqtt::{self, MqttError, Qos};
+use crate::scenario::wait_for_interrupt;
 
 /// Initial size of the input buffer of a connection.
 const READ_BYTES: usize = 16 * 1024;
@@ -46,7 +47,7 @@ pub async fn run(args: SinkArgs) -> anyhow::Result<bool> {
         .run_until(async {
             tokio::select! {
                 () = serve => {}
-                _ = tokio::signal::ctrl_c() => {}
+                () = wait_for_interrupt() => {}
             }
         })
         .await;

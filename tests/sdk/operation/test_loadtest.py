@@ -297,6 +297,19 @@ def test_thresholds_set_the_exit_status_and_the_report_begins_with_the_verdict(h
     assert done.returncode == 1 and done.stdout.startswith("FAILED 1 of 1") and "FAILED" in page.read_text(), done
     assert loadtest("report", stored, "--baseline", stored, "--threshold", "p50<=1x").returncode == 0
     assert loadtest("report", stored, "--threshold", "memory<1GB").returncode == 1, "it was not measured"
+    assert "must differ" in loadtest(*run, "--baseline", stored, "--output", stored).stderr
+
+
+@pytest.mark.parametrize(
+    ("load", "command", "finding"),
+    [("count = 5", "at = 500, run = 'true'", "not started"), ("rate = 5", "at = 1, run = 'kill $PPID'", "interrupted")],
+)
+def test_a_run_that_ends_early_fails_with_a_report(hub, tmp_path, load, command, finding):
+    file = tmp_path / "early.toml"
+    file.write_text(f"load = [{{scenario = 'telemetry', devices = 2, {load}}}]\ncommand = [{{{command}}}]")
+    options = ("--create", "--warmup", 0, "--duration", 600, "--threshold", "errors<1")
+    done = loadtest("run", file, *access(hub, "early-"), *options)
+    assert done.returncode == 1 and finding in done.stdout, done
 
 
 def test_routes_see_the_bodies_and_properties_of_each_protocol(hub, tmp_path):

@@ -16,7 +16,7 @@ use tokio::time::{Instant, interval, interval_at, sleep_until};
 
 use super::{ConnectArgs, GO, Message, RELEASE, source_address};
 use crate::report::{Errors, Latencies};
-use crate::scenario::{CONCURRENT_CONNECTS_MAX, check_files};
+use crate::scenario::{CONCURRENT_CONNECTS_MAX, check_files, wait_for_interrupt};
 use crate::session::{self, Transport, io_kind};
 use crate::target::{Fleet, Target};
 use crate::{mqtt, sas};
@@ -74,7 +74,7 @@ async fn run_commands(
     // Ctrl-C is sent to all processes of the group. Ignore it here, because the main process handles it.
     tokio::task::spawn_local(async {
         loop {
-            let _ = tokio::signal::ctrl_c().await;
+            wait_for_interrupt().await;
         }
     });
     let mut commands = read_commands();
