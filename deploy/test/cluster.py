@@ -220,6 +220,28 @@ def roll(cluster):
         assert started <= replaced, f"node {node - 1} was replaced at {replaced}, but node {node} started at {started}"
 
 
+def roll_back_and_finalize(cluster):
+    """Follows `roll` from an older minor version. `helm rollback` works only until the upgrade is finalized."""
+    cluster.helm("rollback", "hub", "--wait")
+    assert {pod["spec"]["containers"][0]["image"] for pod in cluster.pods().values()} == {cluster.options.from_image}
+    yield
+    roll(cluster)
+    cluster.ready()
+    cluster.ironhub("cluster", "finalize")
+    before = cluster.containers()
+    with contextlib.suppress(RuntimeError):
+        cluster.helm("rollback", "hub", "--wait")
+        raise AssertionError("Helm has rolled back a finalized upgrade")
+    assert "finalized" in cluster.kubectl("logs", "job/hub-resize")
+    cluster.upgrade("--reuse-values")
+    assert cluster.containers() == before, "the refused rollback has replaced a node"
+
+
+def double_partitions(cluster):
+    cluster.upgrade("--reuse-values", "--set", "doublePartitionsTo=16")
+    assert len(cluster.ready()["partitions"]) == 1 + 16
+
+
 def stuck_upgrade(cluster):
     """Upgrades to an invalid setting. Only one node stops, the hub reports this, and the upgrade can be corrected."""
     before = cluster.containers()
@@ -401,6 +423,7 @@ def chosen_steps(options):
     steps = [
         ("grow to three nodes", grow, 30),
         ("rolling upgrade", roll, 60),
+        *([("rolling upgrade: roll back and finalize", roll_back_and_finalize, 60)] if options.from_image else []),
         ("stuck upgrade", stuck_upgrade, 60),
         ("upgrade twice", upgrade_twice, 10),
         ("resize: up and down", scaling.up_and_down, 10),
@@ -410,6 +433,7 @@ def chosen_steps(options):
         ("own certificate", own_certificate, 60),
         ("drain the host of the system leader", drain, 60),
         ("lose a volume", lose_volume, 60),
+        ("double the partitions", double_partitions, 10),
         ("kill all nodes at once", kill_all, 60),
     ]
     if options.node_off:
@@ -445,7 +469,7 @@ def main():
         default=os.environ.get("IRONHUB_IMAGE", "ironhub:latest"),
         help="image of the hub, which the cluster can pull or has [variable IRONHUB_IMAGE]",
     )
-    parser.add_argument("--from-image", help="image of an older version, which the rolling upgrade replaces")
+    parser.add_argument("--from-image", help="image of an older minor version, which the rolling upgrade replaces")
     parser.add_argument("--namespace", default="ironhub-test", help="namespace of the test; its hub is deleted first")
     parser.add_argument("--size", default="2Gi", help="size of the volumes")
     parser.add_argument("--node-off", help="command that cuts the power of the Kubernetes node {node}")

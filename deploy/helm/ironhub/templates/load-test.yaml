@@ -102,12 +102,12 @@ set -- /tmp/hub/scenario.toml "$@"
 {{- else }}
 set --{{ range regexSplit "[\\s,]+" (trim $scenario) -1 }} {{ squote . }}{{ end }} "$@"
 {{- end }}
-nodes=$(seq -s , -f '{{ $name }}-%g.{{ $name }}-nodes.{{ .Release.Namespace }}.svc:9600' {{ int .Values.replicas }})
-agents=$(seq -s , -f '{{ $name }}-agents-%g.{{ $name }}-agents.{{ .Release.Namespace }}.svc' 0 {{ sub .Values.loadTest.agents 1 }})
+nodes=$(printf '{{ $name }}-%s.{{ $name }}-nodes.{{ .Release.Namespace }}.svc:9600,' {{ seq (int .Values.replicas) }})
+agents=$(printf '{{ $name }}-agents-%s.{{ $name }}-agents.{{ .Release.Namespace }}.svc,' {{ until (int .Values.loadTest.agents) | join " " }})
 for node in $(echo "$nodes" | tr , ' '); do
   timeout 900 sh -c 'until ironhub cluster status --admin "$0" >/dev/null; do sleep 5; done' "$node"
 done
-if ironhub-loadtest run "$@" --create --agents "$agents" --agent-wait 15m --metrics "$nodes" \
+if ironhub-loadtest run "$@" --create --agents "${agents%,}" --agent-wait 15m --metrics "${nodes%,}" \
   --html /tmp/report.html --output /tmp/report.json; then
   touch /tmp/report.passed
 fi
