@@ -233,6 +233,9 @@ def roll_back_and_finalize(cluster):
         cluster.helm("rollback", "hub", "--wait")
         raise AssertionError("Helm has rolled back a finalized upgrade")
     assert "finalized" in cluster.kubectl("logs", "job/hub-resize")
+    history = json.loads(cluster.helm("history", "hub", "--output", "json"))
+    (revision,) = [entry["revision"] for entry in history if entry["status"] == "deployed"]
+    cluster.helm("rollback", "hub", revision, "--wait")
     cluster.upgrade("--reuse-values")
     assert cluster.containers() == before, "the refused rollback has replaced a node"
 
