@@ -17,7 +17,7 @@ spec:
   ordinals: {start: 1}
   # After a failure of all nodes, each needs the others to become ready.
   podManagementPolicy: Parallel
-  minReadySeconds: 5
+  minReadySeconds: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: ironhub
@@ -45,19 +45,24 @@ spec:
         app.kubernetes.io/component: node
     spec:
       automountServiceAccountToken: false
+      tolerations:
+        - effect: NoExecute
+          key: node.kubernetes.io/unreachable
+          operator: Exists
       enableServiceLinks: false
       # The hub itself needs up to 25 s to stop, after the preStop hook.
-      terminationGracePeriodSeconds: 185
+      terminationGracePeriodSeconds: 3665
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-        # Lets a process without privileges listen on port 443.
+        runAsGroup: 1000
+        runAsNonRoot: true
+        runAsUser: 1000
+        seccompProfile:
+          type: RuntimeDefault
         sysctls:
-          - {name: net.ipv4.ip_unprivileged_port_start, value: "0"}
+        - name: net.ipv4.ip_unprivileged_port_start
+          value: "0"
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
@@ -77,9 +82,6 @@ spec:
               app.kubernetes.io/name: ironhub
               app.kubernetes.io/instance: hub
               app.kubernetes.io/component: node
-      tolerations:
-        # An eviction from an unreachable host would not move the node, but restart it when the host returns.
-        - {key: node.kubernetes.io/unreachable, operator: Exists, effect: NoExecute}
       containers:
         - name: ironhub
           image: ironhub:0.1.0
@@ -93,15 +95,20 @@ spec:
             # Kubernetes copies this label from the host to the pod.
             - name: IRONHUB_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: IRONHUB_HOST
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
             - name: IRONHUB_ADVERTISE
               value: $(POD_NAME).hub-nodes.iot.svc
             - name: IRONHUB_JOIN
-              valueFrom: {configMapKeyRef: {name: hub-nodes, key: join, optional: true}}
+              valueFrom: {configMapKeyRef: {name: hub-nodes, key: join}}
             - name: IRONHUB_JOIN_TOKEN_FILE
               value: /etc/ironhub/credentials/join-token
             - name: IRONHUB_OWNER_KEY_FILE
               value: /etc/ironhub/credentials/owner-key
             - name: IRONHUB_HOSTNAME
+              value: "hub.iot.svc"
+            # Applications in the cluster connect to the services.
+            - name: IRONHUB_TLS_NAMES
               value: "hub.iot.svc"
             - name: IRONHUB_HUB_PARTITIONS
               value: "32"
@@ -130,16 +137,19 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 900
+            terminationGracePeriodSeconds: 125
           livenessProbe:
             httpGet: {path: /health/live, port: admin}
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+            terminationGracePeriodSeconds: 125
           readinessProbe:
             httpGet: {path: /health/ready, port: admin}
             periodSeconds: 3
             timeoutSeconds: 5
-            failureThreshold: 1
+            # An upgrade can replace all nodes at once that are not ready, so an election must not matter.
+            failureThreshold: 3
           lifecycle:
             preStop:
               exec:
@@ -149,26 +159,19 @@ spec:
                   - |
                     if [ -w /proc/1/fd/2 ]; then exec >/proc/1/fd/2 2>&1; fi
                     sleep 5
-                    end=$(($(date +%s) + 120))
-                    until reason=$(ironhub node can-stop "$IRONHUB_NODE_ID" 2>&1); do
-                      # If another node is stopping as well, the whole hub is shut down, and waiting would not help.
-                      if [ $? != 1 ] || ironhub cluster status --json | grep -q '"draining"' || [ "$(date +%s)" -ge "$end" ]; then
-                        echo "preStop: stopping node $IRONHUB_NODE_ID although the hub needs it: $reason"
-                        exit 0
-                      fi
-                      sleep 1
-                    done
-                    timeout 10 ironhub node drain "$IRONHUB_NODE_ID" --wait || echo "preStop: stopping node $IRONHUB_NODE_ID without a drain"
+                    ironhub node drain "$IRONHUB_NODE_ID" --before-stop 3600 ||
+                      echo "preStop: stopping node $IRONHUB_NODE_ID although the hub may need it"
           resources:
             limits:
               memory: 1Gi
             requests:
               cpu: 500m
-              memory: 1Gi
           securityContext:
             allowPrivilegeEscalation: false
+            capabilities:
+              drop:
+              - ALL
             readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ironhub}
             - {name: credentials, mountPath: /etc/ironhub/credentials, readOnly: true}
