@@ -78,6 +78,8 @@ function openPage() {
   // No input of the previous page may survive in an element of the same kind.
   render(root);
   draw();
+  // On a phone, the tabs scroll sideways.
+  root.querySelector(".tabs [aria-current]")?.scrollIntoView({ inline: "center" });
   scrollTo(0, 0);
   // Screen readers then speak the new page.
   root.querySelector("main").focus({ preventScroll: true });

@@ -42,6 +42,7 @@ files! {
     "parts/dialog.js",
     "parts/finder.js",
     "parts/format.js",
+    "parts/paging.js",
     "parts/render.js",
     "parts/search.js",
     "parts/state.js",

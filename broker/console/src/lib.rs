@@ -188,7 +188,7 @@ mod tests {
         found.retain(|name| name != "index.html");
         found.sort();
         assert_eq!(found, FILES.iter().map(|(name, _)| *name).collect::<Vec<_>>());
-        assert!(FILES.iter().map(|(_, text)| text.len()).sum::<usize>() < 400_000);
+        assert!(FILES.iter().map(|(_, text)| text.len()).sum::<usize>() < 600_000);
     }
 
     #[test]

@@ -118,6 +118,22 @@ export async function readPage(method, url, { size = 1000, next, ...options }) {
   return { rows: response.json, next: response.headers.get("x-ms-continuation") };
 }
 
+/** Reads pages until it has `size` rows or the list ends. @type {typeof readPage} */
+export async function readRows(method, url, { size, next, ...options }) {
+  const rows = [];
+  do {
+    const page = await readPage(method, url, { ...options, size: Math.min(1000, size - rows.length), next });
+    rows.push(...page.rows);
+    next = page.next;
+  } while (next && rows.length < size);
+  return { rows, next };
+}
+
+/** Returns null if the record does not exist. @param {string} url @param {AbortSignal} signal */
+export function readOptional(url, signal) {
+  return call("GET", url, { signal }).catch((error) => (error.status === 404 ? null : Promise.reject(error)));
+}
+
 /** One page of a query. A count can read the whole registry. @param {string} query @param {Parameters<typeof readPage>[2]} options */
 export function runQuery(query, options) {
   return readPage("POST", "/devices/query", { body: { query }, seconds: 300, ...options });

@@ -1,8 +1,9 @@
 // The elements that several pages use.
 
-import { sentence } from "./format.js";
+import { queryString } from "./api.js";
+import { number, sentence, visible } from "./format.js";
 import { h } from "./render.js";
-import { address, announce, hasRole } from "./state.js";
+import { address, announce, go, hasRole } from "./state.js";
 
 /**
  * A button. Without the role it is not shown. With a `reason` it does nothing and says why. The line at the bottom shows
@@ -52,6 +53,61 @@ export function head(title, text, ...actions) {
   return h("div.head", h("div", h("h1", { tabindex: -1 }, title), text && h("p", text)), h("div.actions", actions));
 }
 
+/** The path to a detail page. @param {string[][]} parents each with its label and its address @param {string} id */
+export function crumbs(parents, id) {
+  return h(
+    "p.crumbs",
+    parents.map(([label, href]) => [h("a.link", { href }, label), " / "]),
+    h("code", visible(id)),
+  );
+}
+
+/**
+ * Links to the parts of a page, at `?tab=NAME`. A click keeps the rest of the page and the focus.
+ * @param {import("./state.js").Visit} visit
+ * @param {Record<string, {label: string, role?: string, open?: (visit: any, shared: any) => () => any}>} all
+ * @param {{counts?: Record<string, number>, current?: string, onChoice?: () => void}} options
+ */
+export function tabs(visit, all, { counts = {}, current = currentTab(visit, all), onChoice } = {}) {
+  const links = Object.entries(all).map(([name, { label, role = "viewer" }], index) => {
+    const tab = index > 0 && name;
+    const onclick = (/** @type {MouseEvent} */ event) => {
+      if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+      event.preventDefault();
+      event.stopPropagation();
+      visit.setParams({ tab });
+      onChoice?.();
+    };
+    const href = location.pathname + queryString({ id: visit.params.id, tab });
+    const total = counts[name] > 0 && h("span.quiet", ` ${number(counts[name])}`);
+    return hasRole(role) && h("a", { href, onclick, "aria-current": name === current ? "page" : null }, label, total);
+  });
+  return h("nav.tabs", { "aria-label": "Parts of this page" }, links);
+}
+
+/**
+ * Returns the view of the current tab. Its `open` starts its requests and returns its view; they end with the next tab.
+ * @param {import("./state.js").Visit} visit @param {Parameters<typeof tabs>[1]} all @param {any} [shared] data of the whole page
+ */
+export function tabContent(visit, all, shared) {
+  let name, part, view;
+  return () => {
+    if (name !== currentTab(visit, all)) {
+      name = currentTab(visit, all);
+      part?.leave();
+      part = visit.openPart();
+      view = all[name].open(part, shared);
+    }
+    return view();
+  };
+}
+
+/** The tab in the address, or else the first. @param {import("./state.js").Visit} visit @param {Parameters<typeof tabs>[1]} all */
+export function currentTab({ params }, all) {
+  const names = Object.keys(all).filter((name) => hasRole(all[name].role ?? "viewer"));
+  return names.includes(params.tab) ? params.tab : names[0];
+}
+
 /** @param {string} title @param {any} actions @param {...any} content */
 export function section(title, actions, ...content) {
   return h(
@@ -70,6 +126,7 @@ export function section(title, actions, ...content) {
 export function table(name, columns, rows, empty) {
   if (!rows.length && empty) return h("p.empty", empty);
   const align = columns.map((column) => (/^[>~]/.test(column) ? "n" : null));
+  const labels = columns.map((column) => (typeof column === "string" && column.replace(/^>|^~.*/, "")) || null);
   const title = (/** @type {any} */ column) =>
     typeof column !== "string"
       ? column
@@ -94,11 +151,39 @@ export function table(name, columns, rows, empty) {
           h(
             "tr",
             { key: row, ...props },
-            cells.map((cell, index) => h("td", { key: index, class: align[index] }, [cell])),
+            cells.map((cell, index) =>
+              h("td", { key: index, class: align[index], "data-label": labels[index] }, [cell]),
+            ),
           ),
         ),
       ),
     ),
+  );
+}
+
+/**
+ * A `table` of things with a name and a state, which are its first two columns. A row with `href` opens that page. On a phone,
+ * the other columns move below these two.
+ * @param {string} name @param {string[]} columns @param {{key?: string, href?: string, cells: any[]}[]} rows @param {any} [empty]
+ */
+export function recordList(name, columns, rows, empty) {
+  const linked = rows.map(({ href, ...row }) => {
+    if (!href) return row;
+    const [id, ...rest] = row.cells;
+    // Selecting a text also ends with a click.
+    const onclick = (/** @type {any} */ event) => {
+      if (!event.target.closest("a, button") && getSelection().isCollapsed) go(href);
+    };
+    return { ...row, class: "opens", onclick, cells: [h("a.link.mono", { href, "data-row": true }, [id]), ...rest] };
+  });
+  return h("div.records", table(name, columns, linked, empty));
+}
+
+/** The cause of a problem and its fix, below the heading of a detail page. @param {any} cause @param {any} fix @param {any} [action] */
+export function problemBox(cause, fix, action) {
+  return h(
+    "ul.problems",
+    h("li", state("bad", h("span.hidden", "problem")), h("div", h("p", cause), fix && h("p", fix)), action),
   );
 }
 

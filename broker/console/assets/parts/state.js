@@ -144,6 +144,19 @@ export class Visit {
     redraw();
   }
 
+  /** A visit for a part of the page, whose requests can end earlier. */
+  openPart() {
+    const part = new Visit();
+    part.signal = AbortSignal.any([this.signal, part.signal]);
+    part.params = this.params;
+    part.refresh = this.refresh;
+    part.poll = (load, seconds, until = part.signal) => this.poll(load, seconds, AbortSignal.any([part.signal, until]));
+    return part;
+  }
+
+  /** Reloads all data of the page, after a change. */
+  refresh = () => this.resources.forEach((resource) => resource.refresh());
+
   leave() {
     this.#controller.abort();
   }
