@@ -45,6 +45,7 @@ files! {
     "parts/paging.js",
     "parts/render.js",
     "parts/search.js",
+    "parts/setting_texts.js",
     "parts/state.js",
     "parts/twin.js",
 }

@@ -31,7 +31,7 @@ PAGES = [
     ("jobs", ".empty"),
     ("cluster", ".cells"),
     ("access", ROWS),
-    ("settings", ROWS),
+    ("settings", ".settings li"),
 ]
 
 

@@ -230,7 +230,7 @@ def test_policies_and_settings_are_managed_without_keys(hub, owner):
     owner.click("Change events.retention_hours")
     owner.page.get_by_role("textbox").fill("3d")
     owner.submit("Save")
-    owner.sees("72default: 24")
+    owner.sees("3 daysDefault: 1 day")
     owner.check("settings")
     owner.press("?")
     owner.check("keys")

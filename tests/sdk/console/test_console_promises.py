@@ -329,9 +329,9 @@ def test_dialogs_of_settings_stop_registrations_and_delete_events(hub, owner):
     routing.put(hub, {})
     device = Enrollment(hub).device()
     device.register()
-    owner.open("settings")
+    owner.open("settings?tab=provisioning")
     owner.click("Change provisioning.enabled")
-    owner.sees("While this is false, devices cannot register: ", "dialog")
+    owner.sees("While this is off, devices cannot register: ", "dialog")
     owner.scope.get_by_role("combobox").select_option("false")
     owner.submit("Save")
     assert device.try_to_register().status >= 400
@@ -339,6 +339,7 @@ def test_dialogs_of_settings_stop_registrations_and_delete_events(hub, owner):
     sender = hub.device("talker")
     for _ in range(12):
         assert HttpsDevice(sender).request("POST", "/messages/events", bytes(200_000))[0] == 204
+    owner.click("Events", "link")
     owner.click("Change events.retention_bytes")
     owner.sees("A smaller size deletes the oldest events for good", "dialog")
     owner.scope.get_by_role("textbox").fill(str(1 << 20))

@@ -1,10 +1,11 @@
-// The settings of the hub. Their descriptions and valid values come from its OpenAPI document.
+// The settings of the hub. The page shows one group, or the results of a search in all groups.
 
 import { call } from "../parts/api.js";
-import { button, head, section, table, whenLoaded } from "../parts/controls.js";
+import { button, currentTab, head, section, segmented, tabs, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { capital, command, count, number } from "../parts/format.js";
+import { capital, command, count, hasWords, number, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
+import { GROUPS, describeValue, listSettings } from "../parts/setting_texts.js";
 import { valueAt } from "../parts/twin.js";
 
 /** The settings that delete data or cut off devices. @type {Record<string, () => string | Promise<string>>} */
@@ -12,7 +13,7 @@ const EFFECTS = {
   "events.retention_hours": () => "A shorter time deletes all older events for good, also unread ones.",
   "events.retention_bytes": () => "A smaller size deletes the oldest events for good, also unread ones.",
   "upload.retention_hours": () => "A shorter time deletes all older uploaded files for good.",
-  "provisioning.enabled": async () => `While this is false, devices cannot register: ${await countRegistered()}.`,
+  "provisioning.enabled": async () => `While this is off, devices cannot register: ${await countRegistered()}.`,
   "provisioning.id_scope": async () =>
     `Devices with the old ID scope can no longer register: ${await countRegistered()}.`,
 };
@@ -23,46 +24,78 @@ async function countRegistered() {
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function settings(visit) {
-  let schemas;
-  const values = visit.poll(async (signal) => {
-    schemas ??= listSchemas((await call("GET", "/openapi.json", { signal, seconds: 120 })).components.schemas.Settings);
-    return call("GET", "/settings", { signal });
+  const all = visit.poll(async (signal) => {
+    const [list, values] = await Promise.all([listSettings(signal), call("GET", "/settings", { signal })]);
+    return list.map((it) => {
+      const value = valueAt(values, it.key);
+      return { ...it, value, isChanged: !it.readOnly && toText(value) !== toText(it.default) };
+    });
   }, 10);
-  const tablesView = (/** @type {any} */ data) => {
-    const groups = Map.groupBy(schemas, ({ key }) => (key.includes(".") ? key.split(".")[0] : "hub"));
-    return [...groups].map(([name, members]) =>
-      section(
-        name,
-        null,
-        h(
-          "div.settings",
-          table(
-            `Settings ${name}`,
-            ["Setting", "Value", "~Action"],
-            members.map((it) => row(it, valueAt(data, it.key), () => values.refresh())),
-          ),
+  const { params } = visit;
+  const tab = () => (params.q?.trim() || params.changed ? null : currentTab(visit, GROUPS));
+  const isShown = ({ group, title, key, description, isChanged }) =>
+    tab()
+      ? group === tab()
+      : (isChanged || !params.changed) &&
+        hasWords(`${GROUPS[group].label} ${title} ${key} ${description}`, params.q ?? "");
+  const groupsView = (/** @type {any[]} */ list) => {
+    const shown = Map.groupBy(list.filter(isShown), ({ group }) => group);
+    if (!shown.size)
+      return h(
+        "p.empty",
+        params.q ? `No ${params.changed ? "changed " : ""}setting matches this search.` : "No setting is changed.",
+      );
+    return Object.entries(GROUPS)
+      .filter(([name]) => shown.has(name))
+      .map(([name, { label }]) => {
+        const rows = h(
+          "ul",
+          shown.get(name).map((it) => settingView(it, visit.refresh)),
+        );
+        return tab() ? rows : section(label, null, rows);
+      });
+  };
+  const endSearch = () => {
+    /** @type {HTMLInputElement} */ (document.getElementById("search")).value = "";
+    visit.setParams({ q: null, changed: null });
+  };
+  const view = () =>
+    h(
+      "div.settings",
+      head(
+        all.data ? describe(all.data) : "Settings",
+        "A change applies to all nodes at once, without a restart.",
+        h("input", {
+          id: "search",
+          type: "search",
+          "aria-label": "Search settings",
+          placeholder: "Search settings",
+          value: params.q,
+          oninput: (event) => visit.setParams({ q: event.target.value }),
+        }),
+        segmented("Show", { all: "All", changed: "Changed" }, params.changed ? "changed" : "all", (choice) =>
+          visit.setParams({ changed: choice === "changed" }),
         ),
       ),
+      tabs(visit, GROUPS, { current: tab(), onChoice: endSearch }),
+      whenLoaded(all, groupsView),
+      h("p.empty", "The addresses, limits and secrets of a node are in its own configuration."),
     );
-  };
   return {
     title: "Settings",
     command: () => "ironhub hub show",
-    view: () => [
-      head(
-        "Settings",
-        "Changes apply to all nodes at once, without a restart. Addresses, limits and secrets of a node are in its own configuration.",
-      ),
-      whenLoaded(values, tablesView),
-    ],
+    keys: [["s", "search", () => document.getElementById("search").focus()]],
+    view,
   };
 }
 
-/** @param {any} schema @returns {any[]} */
-function listSchemas(schema, prefix = "") {
-  return Object.entries(schema.properties).flatMap(([name, /** @type {any} */ member]) =>
-    member.properties ? listSchemas(member, `${prefix}${name}.`) : [{ ...member, key: prefix + name }],
-  );
+/** @param {any[]} list */
+function describe(list) {
+  const changed = list.filter(({ isChanged }) => isChanged).length;
+  if (changed === 0) return "All settings have their defaults.";
+  return changed === 1
+    ? "One setting differs from its default."
+    : `${capital(word(changed))} settings differ from their defaults.`;
 }
 
 /** A value as the command line takes it. @param {any} value */
@@ -70,32 +103,33 @@ function toText(value) {
   return [value ?? ""].flat().join(",");
 }
 
-/** @param {any} schema @param {any} value @param {() => void} refresh */
-function row(schema, value, refresh) {
-  const { key, description, readOnly } = schema;
-  const isDefault = toText(value) === toText(schema.default);
-  return {
-    key,
-    cells: [
-      [h("code", key), h("small.wrap", capital(description))],
-      [
-        h(isDefault ? "span.wrap" : "strong.wrap", toText(value) || "–"),
-        !isDefault && !readOnly && h("small", `default: ${toText(schema.default) || "none"}`),
-      ],
-      readOnly
-        ? h("span.quiet", "fixed")
-        : button("Change…", () => change(schema, value, refresh), {
-            style: "small",
-            name: `Change ${key}`,
-            command: command("hub set", [`${key}=${toText(value) || "default"}`]),
-          }),
-    ],
-  };
+/** @param {any} setting @param {() => void} refresh */
+function settingView(setting, refresh) {
+  const { key, title, description, readOnly, value, isChanged } = setting;
+  const text = describeValue(setting, value);
+  // The value has its own unit here. Only the form needs the unit of the description.
+  const purpose = capital(description.replace(/, in (seconds|hours|bytes)/, ""));
+  return h(
+    "li",
+    { key },
+    h("div", h("p.name", h("strong", title), h("code.quiet", key)), h("small", purpose)),
+    isChanged
+      ? h("p.value.changed", h("strong", text), h("small", `Default: ${describeValue(setting, setting.default)}`))
+      : h("p.value", text),
+    readOnly
+      ? h("span.quiet", "Read-only")
+      : button("Change…", () => change(setting, refresh), {
+          style: "small",
+          name: `Change ${key}`,
+          command: command("hub set", [`${key}=${toText(value) || "default"}`]),
+        }),
+  );
 }
 
-/** @param {any} schema @param {any} current @param {() => void} refresh */
-function change({ key, description, type, enum: choices, minimum, maximum }, current, refresh) {
-  const options = type === "boolean" ? ["true", "false"] : choices;
+/** @param {any} setting @param {() => void} refresh */
+function change(setting, refresh) {
+  const { key, title, description, type, enum: choices, minimum, maximum, value: current } = setting;
+  const options = type === "boolean" ? { true: "On", false: "Off" } : choices;
   const range =
     type === "integer"
       ? `At least ${number(minimum)}${maximum < Number.MAX_SAFE_INTEGER ? `, at most ${number(maximum)}` : ""}. `
@@ -103,7 +137,8 @@ function change({ key, description, type, enum: choices, minimum, maximum }, cur
         ? "Separated by commas. "
         : "";
   openForm({
-    title: `Change ${key}`,
+    title,
+    text: `Now: ${describeValue(setting, current)}. Default: ${describeValue(setting, setting.default)}.`,
     effect: EFFECTS[key] && (async () => EFFECTS[key]()),
     fields: [
       {

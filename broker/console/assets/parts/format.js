@@ -30,6 +30,14 @@ export function capital(text) {
   return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
+/** Whether a text contains each word of a search, in any letter case. @param {string} text @param {string} search */
+export function hasWords(text, search) {
+  return search
+    .toLowerCase()
+    .split(/\s+/)
+    .every((part) => text.toLowerCase().includes(part));
+}
+
 /** @param {number} value */
 export function bytes(value) {
   const power = Math.min(4, Math.floor(Math.log10(Math.max(1, value)) / 3));
