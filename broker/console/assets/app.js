@@ -5,6 +5,7 @@ import { cluster } from "./pages/cluster.js";
 import { device } from "./pages/device.js";
 import { createDevice } from "./pages/device_forms.js";
 import { devices } from "./pages/devices.js";
+import { enrollment, enrollmentGroup } from "./pages/enrollment.js";
 import { jobs } from "./pages/jobs.js";
 import { message } from "./pages/message.js";
 import { messages } from "./pages/messages.js";
@@ -32,6 +33,8 @@ const PAGES = [
   { path: "routes", open: routes, label: "Routes", key: "r" },
   { path: "jobs", open: jobs, label: "Rollouts and jobs", key: "j", role: "operator" },
   { path: "provisioning", open: provisioning, label: "Provisioning", key: "p", role: "operator" },
+  { path: "enrollment-group", open: enrollmentGroup, section: "provisioning", role: "operator" },
+  { path: "enrollment", open: enrollment, section: "provisioning", role: "operator" },
   { path: "cluster", open: cluster, label: "Cluster", key: "c" },
   { path: "access", open: access, label: "Access", key: "a", role: "owner" },
   { path: "settings", open: settings, label: "Settings", key: "s", role: "owner" },

@@ -19,6 +19,8 @@ files! {
     "pages/device.js",
     "pages/device_forms.js",
     "pages/devices.js",
+    "pages/enrollment.js",
+    "pages/enrollment_actions.js",
     "pages/enrollment_forms.js",
     "pages/first_minute.js",
     "pages/growth.js",

@@ -12,7 +12,7 @@ def test_unlinked_hub_keeps_its_devices_and_gets_no_more(hub, other, owner):  # 
     device.register()
     Enrollment(hub, iotHubs=[OWN]).device().register()
     expect_question(hub, f"enrollment hub delete {OTHER}", f"{OTHER} has 1 device from this hub.")
-    owner.open("provisioning")
+    owner.open("provisioning?tab=hubs")
     owner.click(f"Delete the link to {OTHER}")
     owner.sees("No further device is assigned to this hub. Its devices keep their identity there.", "dialog")
     owner.sees(

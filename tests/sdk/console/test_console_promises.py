@@ -129,11 +129,13 @@ def test_group_shows_its_devices_and_they_keep_their_identity(hub, owner):
     for device in [*devices, Enrollment(hub, "stranger").device()]:
         device.register()
     owner.expected_failures = {404}
-    owner.open("provisioning?id=sensors")
-    for name in ("Last attempts", "Registrations"):
-        expect(owner.page.get_by_role("region", name=name, exact=True).locator("tbody tr")).to_have_count(3)
+    owner.open("enrollment-group?id=sensors")
+    for name, rows in (("Last attempts", "li"), ("Registrations", "tbody tr")):
+        expect(owner.page.get_by_role("region", name=name, exact=True).locator(rows)).to_have_count(3)
+    owner.open("enrollment?id=sn-2")
     owner.click("Delete the registration sn-2")
     owner.submit("Delete")
+    owner.open("enrollment-group?id=sensors")
     owner.click("Disable sensors")
     owner.sees("The group has registered 2 devices. They keep their identity, but cannot register again", "dialog")
     owner.submit("Disable")
@@ -153,7 +155,8 @@ def test_dialogs_say_when_a_device_gets_no_further_certificate(hub, owner, tmp_p
     device = Enrollment(hub, "meters", group=True, credentialPolicyName="default").device("meter-1")
     csr = IssuedCertificate(tmp_path, device.id).csr
     device.register(csr=csr)
-    owner.open("provisioning")
+    owner.expected_failures = {404}
+    owner.open("enrollment?id=meter-1")
     owner.click("Delete the registration meter-1")
     owner.sees("can register again only after you delete the device", "dialog")
     owner.submit("Delete")
@@ -161,6 +164,7 @@ def test_dialogs_say_when_a_device_gets_no_further_certificate(hub, owner, tmp_p
     ironhub(hub, "device", "delete", device.id)
     device.register(csr=csr)
 
+    owner.open("enrollment-group?id=meters")
     owner.click("Edit meters")
     owner.scope.get_by_label("The hub signs their certificate requests").uncheck()
     owner.click("Save")

@@ -12,6 +12,8 @@ export const KINDS = {
   group: {
     title: "Enrollment groups",
     noun: "group",
+    page: "enrollment-group",
+    tab: null,
     list: "enrollmentGroups",
     idField: "enrollmentGroupId",
     words: "enrollment group",
@@ -20,17 +22,25 @@ export const KINDS = {
   individual: {
     title: "Individual enrollments",
     noun: "enrollment",
+    page: "enrollment",
+    tab: "enrollments",
     list: "enrollments",
     idField: "registrationId",
     words: "enrollment",
     certificates: "clientCertificates",
   },
 };
-const REPROVISIONING = {
+export const REPROVISIONING = {
   migrate: "moves there with its twin",
   reset: "moves there with the first twin",
   never: "stays where it is",
 };
+
+/** The key of `REPROVISIONING` for an enrollment. @param {any} record */
+export function readReprovisioning(record) {
+  const { updateHubAssignment = true, migrateDeviceData = true } = record?.reprovisionPolicy ?? {};
+  return updateHubAssignment ? (migrateDeviceData ? "migrate" : "reset") : "never";
+}
 
 /**
  * @param {any} kind one of `KINDS` @param {any} record null for a new one @param {() => void} refresh
@@ -40,7 +50,6 @@ export function editEnrollment(kind, record, refresh, countDevices) {
   const ask = questioner();
   const isGroup = kind === KINDS.group;
   const json = (/** @type {any} */ section) => JSON.stringify(content(section));
-  const { updateHubAssignment = true, migrateDeviceData = true } = record?.reprovisionPolicy ?? {};
   const proofs = {
     key: "Keys that the hub generates",
     certificate: isGroup ? "A certificate that signs theirs" : "Its certificate",
@@ -117,7 +126,7 @@ export function editEnrollment(kind, record, refresh, countDevices) {
       label: "A device that gets another hub",
       type: "select",
       options: REPROVISIONING,
-      value: updateHubAssignment ? (migrateDeviceData ? "migrate" : "reset") : "never",
+      value: readReprovisioning(record),
     },
   ];
   const options = (/** @type {any} */ values) =>
