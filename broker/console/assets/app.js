@@ -1,6 +1,7 @@
 // The frame of the console: session, navigation, keys, and the line with the equivalent command.
 
 import { access } from "./pages/access.js";
+import { clientAddress } from "./pages/client_address.js";
 import { cluster } from "./pages/cluster.js";
 import { device } from "./pages/device.js";
 import { createDevice } from "./pages/device_forms.js";
@@ -28,6 +29,7 @@ const PAGES = [
   { path: "", open: overview, label: "Overview", key: "o" },
   { path: "devices", open: devices, label: "Devices", key: "d" },
   { path: "device", open: device, section: "devices" },
+  { path: "address", open: clientAddress, section: "devices" },
   { path: "messages", open: messages, label: "Messages", key: "m", role: "operator" },
   { path: "message", open: message, section: "messages", role: "operator" },
   { path: "routes", open: routes, label: "Routes", key: "r" },

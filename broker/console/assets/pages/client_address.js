@@ -1,0 +1,48 @@
+// One IP address: which clients have connected from it, and which were refused.
+
+import { call } from "../parts/api.js";
+import { crumbs, deviceLink, head, recordList, state, whenLoaded } from "../parts/controls.js";
+import { capital, clock, command, count, number, visible } from "../parts/format.js";
+import { h } from "../parts/render.js";
+import { address } from "../parts/state.js";
+
+const ENTRIES_MAX = 100;
+
+/** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
+export function clientAddress(visit) {
+  // Without an address, the hub would list the problems of all clients.
+  const ip = visit.params.id || "none";
+  const log = visit.poll(
+    (signal) => call("GET", "/deviceLog", { query: { address: ip, top: ENTRIES_MAX }, signal }),
+    5,
+  );
+  const row = (/** @type {any} */ it) => ({
+    cells: [
+      it.deviceId ? deviceLink(it.deviceId, true) : "Unidentified client",
+      h("span.wrap", state(it.problem ? "bad" : "good", visible(capital(it.message)))),
+      number(it.count),
+      clock(it.time, 6),
+    ],
+  });
+  const logView = ({ entries }) => {
+    const devices = new Set(entries.map(({ deviceId }) => deviceId).filter(Boolean)).size;
+    return [
+      head(
+        [devices ? count(devices, "device") : "No known device", " recently used ", h("span.mono", ip), "."],
+        `The page shows the last ${ENTRIES_MAX} entries of the device log, so a device that connected long ago can be missing.`,
+      ),
+      recordList(
+        "Log",
+        ["Client", "Event", ">Times", ">Last"],
+        entries.toReversed().map(row),
+        "The running nodes have no entry for this address.",
+      ),
+    ];
+  };
+  return {
+    title: ip,
+    parent: address("devices"),
+    command: () => command("device log", [], { address: ip }),
+    view: () => [crumbs([["Devices", address("devices")]], ip), whenLoaded(log, logView)],
+  };
+}

@@ -1,0 +1,66 @@
+// The things that "Find anything" finds by name.
+
+import { call, readRows } from "./api.js";
+import { listSettings } from "./setting_texts.js";
+import { address, app } from "./state.js";
+
+/** A hub has at most this many enrollment groups. For jobs, it limits the search to the newest. */
+const NAMES_MAX = 200;
+
+/**
+ * `list` runs at most once each time the finder is open. A result is found by its `label` and its further `words`.
+ * A source that `isCostly` is asked only if no device and no page matches.
+ * @type {{note: string, role: string, isCostly?: boolean, list: (signal: AbortSignal) => Promise<any[]>,
+ *   result: (item: any) => {label: string, href: string, words?: string}}[]}
+ */
+export const SOURCES = [
+  {
+    note: "endpoint",
+    role: "viewer",
+    list: async () => [...new Set(listDestinations().map(({ name }) => name))],
+    result: (name) => ({ label: name, href: address("routes") }),
+  },
+  {
+    note: "consumer group",
+    role: "viewer",
+    list: async () => listDestinations().filter(({ consumerGroup }) => consumerGroup),
+    result: ({ name, consumerGroup }) => ({ label: `${name} / ${consumerGroup}`, href: address("routes") }),
+  },
+  {
+    note: "route",
+    role: "owner",
+    list: async (signal) => (await call("GET", "/routing", { signal })).routes,
+    result: ({ name }) => ({ label: name, href: address("routes") }),
+  },
+  {
+    note: "rollout",
+    role: "operator",
+    // The hub counts the targets of each rollout for this list, which can read all devices.
+    isCostly: true,
+    list: (signal) => call("GET", "/configurations", { query: { top: 100 }, signal }),
+    result: ({ id }) => ({ label: id, href: address("jobs") }),
+  },
+  {
+    note: "job",
+    role: "operator",
+    list: async (signal) => (await readRows("GET", "/jobs/v2/query", { size: NAMES_MAX, signal })).rows,
+    result: ({ jobId }) => ({ label: jobId, href: address("jobs", { job: jobId }) }),
+  },
+  {
+    note: "enrollment group",
+    role: "operator",
+    list: async (signal) => (await readRows("POST", "/enrollmentGroups/query", { size: NAMES_MAX, signal })).rows,
+    result: ({ enrollmentGroupId: id }) => ({ label: id, href: address("enrollment-group", { id }) }),
+  },
+  {
+    note: "setting",
+    role: "owner",
+    list: listSettings,
+    result: ({ title, key }) => ({ label: title, words: key, href: address("settings", { q: key }) }),
+  },
+];
+
+/** @returns {any[]} */
+function listDestinations() {
+  return app.status.data?.destinations ?? [];
+}
