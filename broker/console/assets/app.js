@@ -57,12 +57,15 @@ let session = new AbortController();
 /** The session for which the page was opened, as JSON. */
 let identity;
 let isAfterG = false;
+/** On a phone, the links to the pages are behind a button. */
+let isMenuOpen = false;
 /** The command of the element that had the focus last. */
 let focusedCommand = null;
 
 function openPage() {
   visit.leave();
   visit = new Visit();
+  isMenuOpen = false;
   focusedCommand = null;
   document.querySelectorAll("dialog").forEach((dialog) => dialog.close());
   const path = location.pathname.replace(/^\/console\/?|\/$/g, "");
@@ -214,7 +217,7 @@ function onKey(event) {
     k: () => moveFocus(-1),
     d: switchTheme,
     y: copy,
-    Escape: back,
+    Escape: isMenuOpen ? toggleMenu : back,
   };
   const action = goal
     ? () => go(address(goal.path))
@@ -242,6 +245,12 @@ function onFocus(event) {
     focusedCommand = target.closest("[data-command]")?.getAttribute("data-command") ?? null;
     draw();
   });
+}
+
+function toggleMenu() {
+  isMenuOpen = !isMenuOpen;
+  document.getElementById("menu").focus();
+  redraw();
 }
 
 function railView() {
@@ -274,6 +283,7 @@ function railView() {
         "Find anything",
         h("kbd", { "aria-hidden": true }, "/"),
       ),
+      h("button.menu", { id: "menu", type: "button", onclick: toggleMenu, "aria-expanded": isMenuOpen }, "Menu", badge),
       h("nav", { "aria-label": "Main" }, links),
       h(
         "div.who",

@@ -170,7 +170,7 @@ function traceView(trace) {
           h(
             "pre.block",
             { tabindex: 0, role: "group", "aria-label": "Body" },
-            message.bytes ? messageBody(message) : h("span.quiet", "empty"),
+            message.bytes ? messageBody(message, { isIndented: true }) : h("span.quiet", "empty"),
           ),
           message.properties.length > 0 && [
             h("h2", "Properties"),

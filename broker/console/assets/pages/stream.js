@@ -243,7 +243,7 @@ export class Stream {
           entry.moduleId && h("span.quiet", `${entry.moduleId}: `),
           entry.error && h("span.bad-text", visible(entry.error), " "),
           entry.text && h("span.note", visible(entry.text), " "),
-          entry.body && messageBody(entry),
+          entry.body && messageBody(entry, { isIndented: isOpen }),
         ),
       ),
       isOpen && this.#detailView(entry),

@@ -6,6 +6,10 @@ import { redraw } from "./state.js";
 
 const WIDTH = 720;
 const HEIGHT = 46;
+/** The axis starts with five minutes, and grows in steps, so that it does not change with each point. */
+const SPAN_MINUTES = [5, 10, 20, 40, 60, 120, 240, 480, 720];
+/** The points of a day are too far apart for the shortest spans. */
+const STEPS_MIN = 20;
 
 /** Where the pointer is, from 0 to 1. The rows then show the figures of that time. @type {number | null} */
 let pointer = null;
@@ -16,8 +20,10 @@ let pointer = null;
  * @param {{time: string, text: string}[]} marks the newest first
  */
 export function chart(history, rows, marks) {
-  const { seconds, stepSeconds, points, figures } = history;
+  const { stepSeconds, points, figures } = history;
   const end = Date.parse(history.time) / 1000;
+  const needed = Math.max(points.length ? end - points[0][0] : 0, STEPS_MIN * stepSeconds);
+  const seconds = Math.min(history.seconds, 60 * (SPAN_MINUTES.find((minutes) => minutes * 60 >= needed) ?? Infinity));
   const place = (/** @type {number} */ time) => Math.min(1, Math.max(0, 1 - (end - time) / seconds));
   const pointed = pointer !== null && points.find(([time]) => Math.abs(place(time) - pointer) * seconds <= stepSeconds);
   const point = (/** @type {any} */ event) => {
@@ -74,6 +80,7 @@ export function chart(history, rows, marks) {
       index === 0 && h("span", `${clock(time)} ${text}`),
     );
   };
-  const ticks = [4, 3, 2, 1].map((quarter) => h("span", clock((end - (seconds * quarter) / 4) * 1000)));
+  // Five parts give whole minutes for each span.
+  const ticks = [5, 4, 3, 2, 1].map((fifth) => h("span", clock((end - (seconds * fifth) / 5) * 1000)));
   return h("div.pulse", rows.map(rowView), lines.map(markView), h("div.axis", h("div", ticks, h("span", "now"))));
 }

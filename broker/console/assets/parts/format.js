@@ -8,6 +8,8 @@ const WORDS = ["no", "one", "two", "three", "four", "five", "six", "seven", "eig
 const COLORED_CHARS_MAX = 20_000;
 /** A browser needs seconds to lay out a long text that changes its direction often. */
 const SHOWN_CHARS_MAX = 8000;
+/** A device could otherwise turn a few thousand brackets into megabytes of spaces. */
+const INDENT_LEVELS_MAX = 12;
 const JSON_TOKEN = /("(?:[^"\\]|\\.)*"?)(\s*:)?|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false|null/g;
 
 /** @param {number} value */
@@ -95,18 +97,34 @@ export function colored(source) {
   return [parts, text.slice(end)];
 }
 
+/** Changes only the white space of JSON, so that its numbers stay as they were sent. Returns other texts as they are. @param {string} text */
+export function indented(text) {
+  try {
+    JSON.parse(text);
+  } catch {
+    return text;
+  }
+  let depth = 0;
+  const newLine = () => `\n${"  ".repeat(Math.min(depth, INDENT_LEVELS_MAX))}`;
+  return text.replace(/"(?:[^"\\]|\\.)*"|\{\s*}|\[\s*]|[{}[\],:]|\s+/g, (token) => {
+    const step = { "{": 1, "[": 1, ",": 0, "}": -1, "]": -1 }[token];
+    if (step === undefined) return token === ":" ? ": " : token.trim();
+    depth += step;
+    return step < 0 ? newLine() + token : token + newLine();
+  });
+}
+
 /** The start of a text that a device may have made very long. @param {string} text */
 export function shorten(text) {
   return text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX)}…` : text;
 }
 
 /** The body of a message. @param {{body: string, bodyEncoding: string, isTruncated: boolean}} message */
-export function messageBody({ body, bodyEncoding, isTruncated }) {
+export function messageBody({ body, bodyEncoding, isTruncated }, { isIndented = false } = {}) {
   if (body === undefined) return h("span.quiet", "not kept after its delivery");
-  return [
-    bodyEncoding === "hex" ? [h("span.quiet", "binary "), shorten(body)] : colored(shorten(body)),
-    isTruncated && "…",
-  ];
+  // After the cut, so that the spaces displace no content. A body that was cut is no JSON, and stays as it is.
+  const text = isIndented ? indented(shorten(body)) : shorten(body);
+  return [bodyEncoding === "hex" ? [h("span.quiet", "binary "), text] : colored(text), isTruncated && "…"];
 }
 
 /** Quotes a word for a shell. Ids come from strangers, and people paste these commands. @param {string} text */
