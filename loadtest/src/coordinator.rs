@@ -19,7 +19,9 @@ use crate::engine::{self, Event, Job, Phase};
 use crate::hub::{Hub, HubArgs};
 use crate::plan::{Command, Load, Plan};
 use crate::results::{CommandResult, Run};
-use crate::scenario::{SAMPLE_INTERVAL, bar, second_interrupt, time_bar, wait_for_interrupt};
+use crate::scenario::{
+    SAMPLE_INTERVAL, bar, is_terminated, second_interrupt, time_bar, wait_for_interrupt,
+};
 use crate::verdict::Verdict;
 
 mod ledger;
@@ -153,7 +155,7 @@ pub async fn measure(setup: &Setup, plan: &Plan, commands: &[Command]) -> anyhow
         warmup_seconds: plan.warmup,
         measured_seconds: end.saturating_sub(plan.warmup),
         interrupted,
-        failure: coordinator.failure,
+        failure: coordinator.failure.or_else(|| is_terminated().then(|| "ended by SIGTERM".into())),
         sweep: None,
         loads,
         generator,

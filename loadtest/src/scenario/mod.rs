@@ -1,5 +1,6 @@
 //! The subcommands, and functions that they share.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
@@ -93,12 +94,19 @@ impl ProcessMonitor {
     }
 }
 
+static IS_TERMINATED: AtomicBool = AtomicBool::new(false);
+
+/// Whether SIGTERM has ended the work. Unlike Ctrl-C, it is not the decision of a person who watches the run.
+pub fn is_terminated() -> bool {
+    IS_TERMINATED.load(Ordering::Relaxed)
+}
+
 /// Waits for Ctrl-C, or for the SIGTERM with which build servers and Kubernetes end a job.
 pub async fn wait_for_interrupt() {
     let terminated = async { signal(SignalKind::terminate()).ok()?.recv().await };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => {}
-        Some(()) = terminated => {}
+        Some(()) = terminated => IS_TERMINATED.store(true, Ordering::Relaxed),
     }
 }
 
