@@ -1,12 +1,15 @@
 //! The device log of this node ([`ironhub_domain::device_log`]). Like metrics, it belongs to the process: all layers write to
 //! it, and it remains when another node takes the lead. Stored messages never touch it.
 
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
+use ironhub_domain::device::trouble::Trouble;
 use ironhub_domain::device_log::{DeviceLog, Entry, Selection, Warning, may_be_secret};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::time::UnixMs;
 use ironhub_wire::mqtt::percent;
 use parking_lot::Mutex;
 
@@ -56,6 +59,16 @@ pub(crate) fn add(report: Report, standing: Standing) {
 /// Returns the newest `max` entries of a selection, oldest first.
 pub(crate) fn read(selection: &Selection, max: usize) -> Vec<Entry> {
     LOG.lock().read(selection, max)
+}
+
+/// See [`DeviceLog::take_troubles`].
+pub(crate) fn take_troubles() -> BTreeMap<IdentityId, Trouble> {
+    LOG.lock().take_troubles()
+}
+
+/// See [`DeviceLog::list_strangers`].
+pub(crate) fn list_strangers(since: UnixMs) -> Vec<(String, String)> {
+    Vec::from_iter(LOG.lock().list_strangers(since))
 }
 
 /// The report about an error of the hub.

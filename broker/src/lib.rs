@@ -25,7 +25,6 @@
 extern crate anstream;
 
 pub mod backup;
-pub(crate) mod changes;
 pub(crate) mod clock;
 pub mod config;
 pub(crate) mod defects;

@@ -107,9 +107,14 @@ class Hub:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         working, broken = (f"http://127.0.0.1:{port}/" for port in (server.server_port, free_port()))
         self.run("endpoint", "create", "webhook", "working", "--url", working)
-        self.run("endpoint", "create", "webhook", "broken", "--url", broken, "--attempts", "2", "--pause", "1")
+        self.run("endpoint", "create", "webhook", "broken", "--url", broken, "--attempts", "2", "--retry-delay", "1")
         self.run("route", "create", "all", "--endpoint", "events", "--endpoint", "working", "--endpoint", "broken")
-        clients = [self.start("events")]
+        self.run("device", "create", "refused")
+        self.run("rollout", "create", "interval", "--where", "*", "--desired", '{"interval":5}')
+        self.run("backup", "create", self.data.parent)
+        wrong_key = "HostName=127.0.0.1;DeviceId=refused;SharedAccessKey=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+        self.run("device", "simulate", "--connection-string", wrong_key, "--messages", "1", succeeds=False)
+        clients = [self.start("events", "--consumer-group", "$Default")]
         for protocol in ("mqtt", "amqp", "https"):
             clients.append(
                 self.start(
@@ -129,7 +134,6 @@ class Hub:
                     "--quiet",
                 )
             )
-        wrong_key = "HostName=127.0.0.1;DeviceId=mqtt-1;SharedAccessKey=AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
         address, port = self.mqtts.rsplit(":", 1)
         time.sleep(3)
         end = time.monotonic() + LOAD_SECONDS - 5
@@ -141,6 +145,7 @@ class Hub:
                 plain.sendall(b"no TLS\r\n\r\n")
                 plain.recv(16)
             time.sleep(1)
+        wait(lambda: "ironhub_devices_troubled" in get(f"http://{self.admin}/metrics"))
         for client in clients[1:]:
             client.wait(60)
         clients[0].kill()

@@ -226,22 +226,28 @@ FIRING = [
     ("IronhubConnectionsRefused", [('ironhub_connections_refused_total{reason="full"}', "0+600x60", "0x60")]),
     (
         "IronhubLoginsRefused",
-        [
-            ('ironhub_connects_refused_total{error="unauthorized"}', "0+60x60", "0+1x60"),
-            ("ironhub_connects_total", "0+60x60", "0+60x60"),
-        ],
+        [("ironhub_devices_refused", "1500x60", "1500x60"), ("ironhub_devices_refused_ratio", "0.5x60", "0.03x60")],
     ),
-    # Many accepted requests of services do not hide a fleet with wrong tokens.
+    # A few broken devices are no alert, however often they try.
     (
         "IronhubLoginsRefused",
         [
-            ('ironhub_connects_refused_total{protocol="amqp", error="unauthorized"}', "0+60x60", "0+1x60"),
-            ('ironhub_connects_total{protocol="amqp"}', "0+60x60", "0+60x60"),
-            ('ironhub_connects_total{protocol="https"}', "0+6000x60", "0+6000x60"),
+            ("ironhub_devices_refused", "5x60", "4x60"),
+            ("ironhub_devices_refused_ratio", "1x60", "1x60"),
+            ('ironhub_connects_refused_total{error="unauthorized"}', "0x60", "0+600x60"),
         ],
     ),
-    # No login or message was ever accepted.
-    ("IronhubLoginsRefused", [('ironhub_connects_refused_total{error="unauthorized"}', "0+60x60", "5x60")]),
+    ("IronhubDevicesRateLimited", [("ironhub_d2c_rate_limited_total", "0+6x60", "5x60")]),
+    ("IronhubRolloutHalted", [('ironhub_rollout_halted{rollout="fw"}', "1x60", "0x60")]),
+    ("IronhubConsumerBehind", [('ironhub_consumer_behind{log="events", group="a"}', "1x60", "0x60")]),
+    (
+        "IronhubEndpointPaused",
+        [
+            ('ironhub_routing_backlog{endpoint="a"}', "9x60", "9x60"),
+            ('ironhub_routing_paused{endpoint="a"}', "1x60", "0x60"),
+        ],
+    ),
+    # No message was ever accepted.
     ("IronhubTelemetryRefused", [('ironhub_d2c_refused_total{error="busy"}', "0+60x60", "5x60")]),
     (
         "IronhubTelemetryRefused",

@@ -34,7 +34,7 @@ STEPS = [
     (0.25, f"touch start-{KILLED}"),
     (0.29, f"touch start-{NODES + 1}"),
     (0.35, "touch doubling && ironhub partition double --to 64 && touch doubled"),
-    (0.52, """ironhub configuration create all --where '*' --desired '{"interval":300}' >/dev/null"""),
+    (0.52, """ironhub rollout create all --where '*' --desired '{"interval":300}' >/dev/null"""),
     (0.99, "touch end"),
 ]
 # The requests of the console's pages whose work could grow with the number of devices.

@@ -48,6 +48,8 @@ choice!(Command {
     0x21 PatchReported(..patch),
     0x22 MarkDesiredSeen { 1 identity, 2 version },
     0x28 UpdatePresence { 1 identity, 2 presence as Required },
+    0x29 NoteTroubles(troubles),
+    0x2a ExpireTroubles { 1 identities, 2 now },
     0x30 EnqueueC2d(..enqueue),
     0x31 LockC2d { 1 identity, 2 tokens, 3 holder, 4 now, 5 skip },
     0x32 SettleC2d { 1 identity, 2 lock, 3 settlement, 4 deliveries_max, 5 now },

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_api::replies::storage::{StorageEntry, StoragePage};
 use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::time::UnixMs;
 use ironhub_net::outbound::Outbound;
@@ -16,6 +17,7 @@ use super::remote::RemoteStorage;
 use super::service::{ACCOUNT, BlobService, CONTAINER};
 use super::settings::StorageSettings;
 use super::state::ReplicatedState;
+use crate::containers::listing::{Entry, PageRequest};
 use crate::disk_space::space;
 
 /// The destination of an upload. The URL is `https://{host_name}/{container_name}/{blob_name}{sas_token}`
@@ -113,6 +115,47 @@ impl Storage {
     ) -> Result<SasContainer, BlobError> {
         let token = self.service.own_token();
         self.container(&format!("https://{}/{ACCOUNT}/{name}{token}", self.hostname), now)
+    }
+
+    /// Lists the containers of this hub whose names have a prefix. `from` is the continuation of the previous page, or empty.
+    pub async fn list_containers(
+        &self,
+        prefix: &str,
+        from: &str,
+        max: usize,
+    ) -> Result<StoragePage, BlobError> {
+        let (containers, continuation) = self.service.containers.list(prefix, from, max).await?;
+        let entries = containers.into_iter().map(|(_, container)| StorageEntry {
+            name: container.id.name,
+            bytes: None,
+            modified_time: Some(container.modified),
+        });
+        Ok(StoragePage { entries: entries.collect(), continuation })
+    }
+
+    /// The same for the files and folders in a container.
+    pub async fn list_files(
+        &self,
+        container: &ContainerName,
+        prefix: &str,
+        from: &str,
+        max: usize,
+    ) -> Result<StoragePage, BlobError> {
+        let request = PageRequest {
+            prefix: prefix.into(),
+            delimiter: Some("/".into()),
+            from: from.into(),
+            max,
+            with_uncommitted: false,
+        };
+        let page = self.service.containers.get(container).await?.list(request).await?;
+        let entries = page.entries.into_iter().map(|entry| match entry {
+            Entry::Blob(name, blob) => {
+                StorageEntry { name, bytes: Some(blob.bytes), modified_time: Some(blob.modified) }
+            }
+            Entry::Prefix(name) => StorageEntry { name, ..StorageEntry::default() },
+        });
+        Ok(StoragePage { entries: entries.collect(), continuation: page.next })
     }
 
     /// Deletes expired blocks and files regularly, until dropped. `now` returns the time for deleting data that has this age in

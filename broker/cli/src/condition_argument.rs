@@ -14,7 +14,7 @@ pub(crate) fn parse_condition(text: &str) -> Result<String, String> {
     };
     let mut unknown = None;
     condition.visit_paths(&mut |path| {
-        let name = path.root().filter(|name| !TwinRow::has_member(name));
+        let name = path.root().filter(|name| !TwinRow::has_member(name) && *name != "rollouts");
         unknown = unknown.take().or(name.map(str::to_owned));
     });
     match (unknown, condition) {

@@ -1,4 +1,5 @@
-//! `ironhub configuration list|show|create|update|delete|metrics`: manages automatic device configurations.
+//! `ironhub configuration list|show|create|update|delete|metrics`: the commands of version 0.1 for rollouts. `ironhub rollout` shares
+//! those that change them.
 
 use std::path::{Path, PathBuf};
 
@@ -11,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::condition_argument::parse_condition;
 use super::confirmation::{Confirmation, configurations};
 use super::connection::ConnectionArgs;
+use super::duration::parse_seconds;
 use super::json_argument::parse_json_object;
 use super::output::{print_json, println};
 use super::resource::{ListArgs, Listing};
@@ -89,7 +91,7 @@ Print a table or JSON:
 
 #[derive(Clone, Debug, Args)]
 pub struct ShowArgs {
-    /// Configuration id
+    /// Rollout id
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
     #[command(flatten)]
@@ -105,7 +107,25 @@ pub struct ConfigurationOptions {
     /// Desired properties of the devices, as a JSON object
     #[arg(long, value_name = "JSON", value_parser = parse_json_object)]
     pub desired: Option<Value>,
-    /// Priority; if two configurations set the same property, the higher priority wins
+    /// Shares of the targets that get the properties one after the other, in percent, such as 1,10,100 [default: 100]
+    #[arg(long, value_name = "PERCENTS", value_delimiter = ',', value_parser = parse_percent)]
+    pub stages: Option<Vec<f64>>,
+    /// Condition for a device that is done [default: it reports the values that it got]
+    #[arg(long, value_name = "CONDITION", value_parser = parse_condition)]
+    pub done_when: Option<String>,
+    /// Condition for a device that has failed [default: a Plug and Play acknowledgement with an error]
+    #[arg(long, value_name = "CONDITION", value_parser = parse_condition)]
+    pub failed_when: Option<String>,
+    /// Halt if more than this share of the devices reached so far have failed [default: 5]
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
+    pub max_failed: Option<f64>,
+    /// End a stage when this share of these devices is done [default: 100 less --max-failed]
+    #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
+    pub min_done: Option<f64>,
+    /// Time to watch for failures after each stage [default: 0s]
+    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
+    pub stage_delay: Option<u64>,
+    /// Priority; if two rollouts set the same property, the higher priority wins
     #[arg(long, value_name = "NUMBER")]
     pub priority: Option<u32>,
     /// Label; can be repeated
@@ -114,20 +134,20 @@ pub struct ConfigurationOptions {
     /// Custom metric: a query whose rows are counted; can be repeated
     #[arg(long = "metric", value_name = "NAME=QUERY", value_parser = parse_pair)]
     pub metrics: Vec<(String, String)>,
-    /// JSON file with the configuration; other options override its values; - reads standard input
+    /// JSON file in the format of Azure's configurations; other options override its values; - reads standard input
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct PutArgs {
-    /// Configuration id, without capital letters
+    /// Rollout id, without capital letters
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
     /// Contents of the configuration.
     #[command(flatten)]
     pub options: ConfigurationOptions,
-    /// Print the configuration as JSON
+    /// Print the rollout as JSON
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
@@ -141,14 +161,14 @@ pub struct UpdateArgs {
     /// Id and new contents of the configuration.
     #[command(flatten)]
     pub put: PutArgs,
-    /// Update only if the configuration still has this ETag
+    /// Update only if the rollout still has this ETag
     #[arg(long, value_name = "ETAG")]
     pub if_match: Option<String>,
 }
 
 #[derive(Clone, Debug, Args)]
 pub struct DeleteArgs {
-    /// Configuration id
+    /// Rollout id
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
     #[command(flatten)]
@@ -159,7 +179,7 @@ pub struct DeleteArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct MetricsArgs {
-    /// Configuration id
+    /// Rollout id
     #[arg(value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: String,
     /// Print a JSON object
@@ -183,15 +203,7 @@ pub async fn run(command: &ConfigurationCommand) -> Result<(), CommandError> {
         ConfigurationCommand::Show(args) => {
             print_json(&args.connection.rest()?.configuration(&args.id).await?)
         }
-        ConfigurationCommand::Create(args) => {
-            let configuration = merge(json!({}), &args.options)?;
-            let rest = args.connection.rest()?;
-            args.confirmation
-                .ask(configurations::put(&rest, &args.id, None, &configuration))
-                .await?;
-            let configuration = rest.put_configuration(&args.id, &configuration, None).await?;
-            print_put(&configuration, args.json)
-        }
+        ConfigurationCommand::Create(args) => create(args, false).await,
         ConfigurationCommand::Update(UpdateArgs { put, if_match }) => {
             let rest = put.connection.rest()?;
             let before = rest.configuration(&put.id).await?;
@@ -207,7 +219,7 @@ pub async fn run(command: &ConfigurationCommand) -> Result<(), CommandError> {
             let rest = args.connection.rest()?;
             args.confirmation.ask(configurations::delete(&rest, &args.id)).await?;
             rest.delete_configuration(&args.id).await?;
-            hint("The values of the configuration are removed from the twins in the background.");
+            hint("The values of the rollout leave the twins in the background.");
             Ok(())
         }
         ConfigurationCommand::Metrics(args) => {
@@ -221,6 +233,17 @@ pub async fn run(command: &ConfigurationCommand) -> Result<(), CommandError> {
             table::print(&["METRIC", "ROWS"], rows)
         }
     }
+}
+
+/// With `needs_plan`, the rollout has a plan also without stages, so that it can restore the earlier values.
+pub(crate) async fn create(args: &PutArgs, needs_plan: bool) -> Result<(), CommandError> {
+    let mut configuration = merge(json!({}), &args.options)?;
+    if needs_plan && configuration["plan"].is_null() && args.options.desired.is_some() {
+        configuration["plan"] = json!({});
+    }
+    let rest = args.connection.rest()?;
+    args.confirmation.ask(configurations::put(&rest, &args.id, None, &configuration)).await?;
+    print_put(&rest.put_configuration(&args.id, &configuration, None).await?, args.json)
 }
 
 /// Merges the existing configuration, the file and the options. Options override the file, and the file overrides the
@@ -249,6 +272,20 @@ fn merge(mut configuration: Value, options: &ConfigurationOptions) -> Result<Val
             .map(|(name, value)| (format!("properties.desired.{name}"), value.clone()))
             .collect();
         configuration["content"] = json!({ "deviceContent": paths });
+    }
+    let plan = [
+        ("stages", json!(options.stages)),
+        ("doneWhen", json!(options.done_when)),
+        ("failedWhen", json!(options.failed_when)),
+        ("maxFailedPercent", json!(options.max_failed)),
+        ("minDonePercent", json!(options.min_done)),
+        ("waitSeconds", json!(options.stage_delay)),
+    ];
+    for (name, value) in plan.into_iter().filter(|(_, value)| !value.is_null()) {
+        if !configuration["plan"].is_object() {
+            configuration["plan"] = json!({});
+        }
+        configuration["plan"][name] = value;
     }
     for (name, value) in &options.labels {
         configuration["labels"][name] = value.as_str().into();
@@ -285,17 +322,30 @@ fn print_put(configuration: &ConfigurationView, json: bool) -> Result<(), Comman
     }
     println(&configuration.id)?;
     if configuration.target_condition.trim().is_empty() {
-        eprintln!("warning: the configuration matches no twin until you set --where");
+        eprintln!("warning: the rollout matches no twin until you set --where");
     }
-    hint(
-        "\nTwins are updated in the background. Show the progress: ironhub configuration metrics ID",
-    );
+    if configuration
+        .plan
+        .as_ref()
+        .is_some_and(|plan| plan.stages.len() > 1 && plan.failed_when.is_none())
+    {
+        hint("Without --failed-when, most devices that fail stay pending, and their stage waits.");
+    }
+    hint(&format!("\nShow the progress: ironhub rollout show {}", configuration.id));
     Ok(())
 }
 
 pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
     let (name, value) = text.split_once('=').ok_or("must be NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
+}
+
+fn parse_percent(text: &str) -> Result<f64, &'static str> {
+    let percent =
+        if text == "all" { Some(100.0) } else { text.trim_matches([' ', '%']).parse().ok() };
+    percent
+        .filter(|percent| (0.0..=100.0).contains(percent))
+        .ok_or("must be a percentage from 0 to 100")
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! `ironhub device`: manages devices. The command `simulate` has its own module.
 
 mod change;
+mod fleet;
 mod list;
 mod sas;
+mod search;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -46,7 +48,7 @@ pub enum DeviceCommand {
     /// Show one device with its connection and its recent problems
     #[command(after_help = SHOW_EXAMPLES)]
     Show(ShowArgs),
-    /// List devices
+    /// List, search, sort and export devices
     #[command(after_help = list::EXAMPLES)]
     List(list::ListArgs),
     /// Change the authentication, the parent or the IoT Edge capability of a device
@@ -73,6 +75,12 @@ pub enum DeviceCommand {
     /// Show why a device cannot connect, and which of its messages were refused
     #[command(after_help = device_log::EXAMPLES)]
     Log(device_log::LogArgs),
+    /// Count the devices that are refused or failing, by cause
+    #[command(after_help = fleet::TROUBLES_EXAMPLES)]
+    Troubles(fleet::TroublesArgs),
+    /// List the devices that send most
+    #[command(after_help = fleet::SENDERS_EXAMPLES)]
+    Senders(fleet::SendersArgs),
     /// Create a SAS token for a device or module
     #[command(after_help = sas::EXAMPLES)]
     Sas(Box<sas::SasArgs>),
@@ -138,6 +146,8 @@ pub async fn run(command: &DeviceCommand) -> Result<(), CommandError> {
             identity::renew_key(Target::device(id), options).await
         }
         DeviceCommand::Delete(args) => delete(args).await,
+        DeviceCommand::Troubles(args) => fleet::troubles(args).await,
+        DeviceCommand::Senders(args) => fleet::senders(args).await,
         DeviceCommand::Log(args) => device_log::run(args).await,
         DeviceCommand::Sas(args) => sas::sas(args).await,
         DeviceCommand::Simulate(args) => simulate::run(args).await,

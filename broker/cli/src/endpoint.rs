@@ -1,4 +1,6 @@
-//! `ironhub endpoint list|show|create|delete`: manages endpoints for message routes.
+//! `ironhub endpoint list|show|create|delete`: manages endpoints for message routes. [`repair`] has the other commands.
+
+mod repair;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -24,6 +26,15 @@ Create an event log, a webhook and a storage endpoint:
   ironhub endpoint create webhook notify --url https://example.test/iot
   ironhub endpoint create storage archive --container archive
 
+Repair a failing webhook without losing its messages:
+  ironhub endpoint status notify
+  ironhub endpoint test notify --url https://example.test/iot/v2
+  ironhub endpoint update notify --url https://example.test/iot/v2
+
+Read its dead letters, and send them again:
+  ironhub endpoint dead-letters notify
+  ironhub endpoint redeliver notify
+
 Create a route to an endpoint: ironhub route create --help";
 
 #[derive(Clone, Debug, Subcommand)]
@@ -38,6 +49,8 @@ pub enum EndpointCommand {
     /// Create an endpoint
     #[command(subcommand, after_help = EXAMPLES)]
     Create(Kind),
+    #[command(flatten)]
+    Repair(repair::RepairCommand),
     /// Delete an endpoint and its undelivered messages
     #[command(after_help = DELETE_EXAMPLES)]
     Delete {
@@ -140,21 +153,28 @@ pub struct WebhookArgs {
     /// Secret that signs the requests, 16 to 256 bytes [default: generated and printed]
     #[arg(long, value_name = "TEXT")]
     pub secret: Option<String>,
+    #[command(flatten)]
+    pub settings: WebhookSettings,
+}
+
+/// The options that new and existing webhooks share.
+#[derive(Clone, Debug, Args)]
+pub struct WebhookSettings {
     /// Header of each request, such as "Authorization=Bearer TOKEN"; its value is never shown; can be repeated
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = parse_pair)]
     pub headers: Vec<(String, String)>,
     /// Timeout of a request [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub timeout: Option<u64>,
-    /// Maximum number of delivery attempts [default: 20]
+    /// Maximum number of delivery attempts; 0 retries until the retention time ends [default: 0]
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
     /// Delay before the first retry; doubled for each further retry [default: 1s]
-    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
-    pub pause: Option<u64>,
+    #[arg(long, alias = "pause", value_name = "DURATION", value_parser = parse_seconds)]
+    pub retry_delay: Option<u64>,
     /// Maximum delay between retries [default: 3m]
-    #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
-    pub pause_max: Option<u64>,
+    #[arg(long, alias = "pause-max", value_name = "DURATION", value_parser = parse_seconds)]
+    pub max_retry_delay: Option<u64>,
     /// Endpoint for undeliverable messages [default: drop them]
     #[arg(long, value_name = "NAME")]
     pub dead_letters: Option<String>,
@@ -230,6 +250,7 @@ pub async fn run(command: &EndpointCommand) -> Result<(), CommandError> {
         EndpointCommand::List(args) => list(args).await,
         EndpointCommand::Show(args) => show(args).await,
         EndpointCommand::Create(kind) => create(kind).await,
+        EndpointCommand::Repair(command) => repair::run(command).await,
         EndpointCommand::Delete { args, confirmation } => {
             let rest = args.connection.rest()?;
             confirmation.ask(hub::delete_endpoint(&rest, &args.name)).await?;
@@ -265,7 +286,7 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
 }
 
 fn row(ListedEndpoint { name, kind, destination, health, .. }: &ListedEndpoint) -> Vec<String> {
-    let mut row = vec![name.clone(), (*kind).into(), label(health.health_status)];
+    let mut row = vec![name.clone(), (*kind).into(), describe_health(health)];
     row.extend(
         [health.backlog, health.dead_lettered, health.dropped].map(|count| count.to_string()),
     );
@@ -274,6 +295,10 @@ fn row(ListedEndpoint { name, kind, destination, health, .. }: &ListedEndpoint) 
         row.extend(health.last_known_error.as_deref().map(escape));
     }
     row
+}
+
+fn describe_health(health: &HealthReport) -> String {
+    if health.is_paused { "paused".into() } else { label(health.health_status) }
 }
 
 async fn show(args: &NamedArgs) -> Result<(), CommandError> {
@@ -303,13 +328,14 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
     if changes_type {
         new.confirmation.ask(hub::change_endpoint_type(&rest, &new.name)).await?;
     } else if let Kind::Webhook(args) = kind {
-        let headers: Vec<&str> = args.headers.iter().map(|(name, _)| name.as_str()).collect();
+        let headers: Vec<&str> =
+            args.settings.headers.iter().map(|(name, _)| name.as_str()).collect();
         let effect = hub::replace_webhook(
             &rest,
             &new.name,
             args.secret.is_some(),
             &headers,
-            args.dead_letters.is_some(),
+            args.settings.dead_letters.is_some(),
         );
         new.confirmation.ask(effect).await?;
     }
@@ -340,17 +366,25 @@ fn new_secret() -> String {
 
 /// Returns the request body of a webhook. The hub chooses the default for each value that is `None`.
 fn webhook(args: &WebhookArgs, generated_secret: Option<&str>) -> Value {
-    json!({
-        "type": "webhook",
-        "url": args.url,
-        "secret": args.secret.as_deref().or(generated_secret),
-        "headers": Value::from_iter(args.headers.clone()),
-        "timeoutInSeconds": args.timeout,
-        "maxDeliveryCount": args.attempts,
-        "retryDelayInSeconds": args.pause,
-        "maxRetryDelayInSeconds": args.pause_max,
-        "deadLetterEndpointName": args.dead_letters,
-    })
+    let mut body = args.settings.to_json();
+    body["type"] = "webhook".into();
+    body["url"] = args.url.as_str().into();
+    body["secret"] = args.secret.as_deref().or(generated_secret).into();
+    body
+}
+
+impl WebhookSettings {
+    /// Options that are not given are null.
+    fn to_json(&self) -> Value {
+        json!({
+            "headers": (!self.headers.is_empty()).then(|| Value::from_iter(self.headers.clone())),
+            "timeoutInSeconds": self.timeout,
+            "maxDeliveryCount": self.attempts.filter(|attempts| *attempts > 0),
+            "retryDelayInSeconds": self.retry_delay,
+            "maxRetryDelayInSeconds": self.max_retry_delay,
+            "deadLetterEndpointName": self.dead_letters,
+        })
+    }
 }
 
 fn storage(args: &StorageArgs) -> Value {

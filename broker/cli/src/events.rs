@@ -15,7 +15,7 @@ use super::{CommandError, colored_stdout, hint};
 pub(crate) use consumer::Consumer;
 pub(crate) use position::StartAt;
 
-pub(crate) const DEFAULT_GROUP: &str = "$Default";
+const DEFAULT_GROUP: &str = "$Default";
 
 const EXAMPLES: &str = "\
 Show new events until Ctrl-C:
@@ -50,9 +50,9 @@ pub struct EventsArgs {
     /// Partition to read: 0, 1, ... [default: all]
     #[arg(long, value_name = "N")]
     pub partition: Option<PartitionId>,
-    /// Consumer group
-    #[arg(long, value_name = "NAME", default_value = DEFAULT_GROUP)]
-    pub consumer_group: String,
+    /// Consumer group for which the events count as read [default: change no lag]
+    #[arg(long, value_name = "NAME")]
+    pub consumer_group: Option<String>,
     /// Start position: earliest, latest or time:RFC3339; with --partition also offset:N or sequence:N
     #[arg(long, value_name = "POSITION", default_value = "latest")]
     pub from: StartAt,
@@ -76,7 +76,8 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.connection)?;
     let endpoint = args.endpoint.as_deref();
     let mut consumer =
-        Consumer::open(&hub, endpoint, args.partition, &args.consumer_group, args.from).await?;
+        Consumer::open(&hub, endpoint, args.partition, args.consumer_group.as_deref(), args.from)
+            .await?;
     hint(&format!(
         "Reading {} of {} as {}. Press Ctrl-C to stop.",
         match args.partition {
@@ -84,7 +85,7 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
             None => format!("{} partitions", consumer.receiver_count()),
         },
         hub.amqps.host,
-        args.consumer_group
+        args.consumer_group.as_deref().unwrap_or("an observer, which changes no lag")
     ));
     let colored = colored_stdout();
     let mut left = args.count;

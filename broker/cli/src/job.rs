@@ -1,4 +1,4 @@
-//! `ironhub job list|show|create|cancel|wait`.
+//! `ironhub job list|show|create|retry|cancel|wait`.
 
 mod create;
 mod failures;
@@ -38,6 +38,8 @@ pub enum JobCommand {
     /// Create a job
     #[command(subcommand, after_help = create::EXAMPLES)]
     Create(create::CreateCommand),
+    /// Create a job that repeats another one for its failed devices, and wait for it
+    Retry(JobIdArgs),
     /// Cancel a job; targets that have not started are skipped
     #[command(after_help = CANCEL_EXAMPLES)]
     Cancel(JobIdArgs),
@@ -76,7 +78,7 @@ The exit code is 1 if the job failed, was cancelled, or failed on any device:
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// Only jobs of this type
-    #[arg(long = "type", value_name = "TYPE", value_parser = ["twin", "method"])]
+    #[arg(long = "type", value_name = "TYPE", value_parser = TYPES.map(|(name, _)| name))]
     pub job_type: Option<String>,
     /// Only jobs with this status
     #[arg(long, value_name = "STATUS", value_parser = ["scheduled", "queued", "running", "completed", "failed", "cancelled"])]
@@ -101,6 +103,15 @@ pub struct JobIdArgs {
     pub connection: ConnectionArgs,
 }
 
+/// The names of the types on the command line.
+const TYPES: [(&str, JobType); 5] = [
+    ("twin", JobType::UpdateTwin),
+    ("method", JobType::DeviceMethod),
+    ("disable", JobType::DisableDevices),
+    ("enable", JobType::EnableDevices),
+    ("delete", JobType::DeleteDevices),
+];
+
 const LISTING: Listing<JobView> = Listing {
     heading: &["ID", "TYPE", "STATUS", "TARGETS", "DONE", "FAILED", "START"],
     row,
@@ -115,6 +126,7 @@ pub async fn run(command: &JobCommand) -> Result<(), CommandError> {
             print_with_failures(&rest, &rest.job(&args.id).await?, args.json).await
         }
         JobCommand::Create(command) => create::run(command).await,
+        JobCommand::Retry(args) => create::retry(args).await,
         JobCommand::Cancel(args) => {
             print(&args.connection.rest()?.cancel_job(&args.id).await?, args.json)
         }
@@ -127,10 +139,10 @@ pub async fn run(command: &JobCommand) -> Result<(), CommandError> {
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
-    let job_type = args.job_type.as_deref().map(|name| match name {
-        "twin" => "scheduleUpdateTwin",
-        _ => "scheduleDeviceMethod",
-    });
+    let job_type = TYPES
+        .iter()
+        .find(|(name, _)| args.job_type.as_deref() == Some(name))
+        .map(|(_, kind)| kind.as_str());
     let jobs = rest.jobs(job_type, args.status.as_deref()).await?;
     LISTING.print(&jobs, args.json)?;
     if !args.json && jobs.is_empty() {
@@ -161,7 +173,11 @@ pub(crate) fn describe_end(job: &str, status: JobStatus, reason: Option<String>)
 fn row(job: &JobView) -> Vec<String> {
     vec![
         job.job_id.clone(),
-        if job.kind == JobType::UpdateTwin { "twin" } else { "method" }.into(),
+        TYPES
+            .iter()
+            .find(|(_, kind)| *kind == job.kind)
+            .map_or(job.kind.as_str(), |(name, _)| name)
+            .into(),
         job.status.as_str().into(),
         job.statistics.devices.to_string(),
         job.statistics.succeeded.to_string(),
@@ -199,6 +215,7 @@ fn render(job: &JobView, colored: bool) -> String {
     let condition = if job.query_condition.trim().is_empty() { "*" } else { &job.query_condition };
     let action = match &job.action {
         ActionView::UpdateTwin(update) => update.to_string(),
+        ActionView::StatusReason(reason) => reason.clone().unwrap_or_default(),
         ActionView::CloudToDeviceMethod { method_name, .. } => method_name.clone(),
     };
     let mut out = String::new();

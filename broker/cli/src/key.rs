@@ -74,7 +74,7 @@ const END_NOTES: &str = "\
 Anyone who has only the old key is refused from then on. This cannot be reversed.
 
 The command refuses to end a hub-ca while `ironhub key devices` lists devices, and a storage key
-while older configurations contain signed URLs. --force ends them nevertheless.
+while older rollouts contain signed URLs. --force ends them nevertheless.
 
 It also refuses to end a node-ca while a node is down, because the node could not return. With
 --force, the node must join again with an empty data directory and the current join token. Before
@@ -244,8 +244,11 @@ fn show(keys: &KeyList, json: bool) -> Result<(), CommandError> {
     if json {
         return print_json(keys);
     }
-    let rows = keys.keys.iter().map(row);
-    table::print(&["KEY", "CREATED", "OLD KEY", "STATE"], rows)
+    let rows = keys
+        .keys
+        .iter()
+        .map(|key| [row(key), Vec::from_iter(key.expires.map(|time| time.iso8601()))].concat());
+    table::print(&["KEY", "CREATED", "OLD KEY", "STATE", "EXPIRES"], rows)
 }
 
 fn row(key: &KeyStatus) -> Vec<String> {

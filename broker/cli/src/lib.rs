@@ -14,6 +14,7 @@ extern crate anstream;
 mod blob_file;
 pub mod c2d;
 pub mod ca;
+pub mod changes;
 pub mod cluster;
 mod condition_argument;
 pub mod configuration;
@@ -48,6 +49,7 @@ pub mod profile;
 mod progress_bar;
 pub mod query;
 pub mod resource;
+pub mod rollout;
 pub mod route;
 pub mod sessions;
 pub mod simulate;
@@ -112,11 +114,14 @@ pub enum Command {
     /// Send cloud-to-device messages and show their feedback
     #[command(subcommand)]
     C2d(c2d::C2dCommand),
-    /// Manage jobs: update the twins of many devices, or call a method on them
+    /// Manage jobs: update, call, disable or delete many devices
     #[command(subcommand)]
     Job(job::JobCommand),
-    /// Manage automatic device configurations
+    /// Roll out desired properties in stages, such as firmware (automatic device configurations)
     #[command(subcommand)]
+    Rollout(Box<rollout::RolloutCommand>),
+    /// Manage rollouts as version 0.1 did
+    #[command(subcommand, hide = true)]
     Configuration(Box<configuration::ConfigurationCommand>),
     /// Let devices register themselves, and issue their certificates
     #[command(subcommand)]
@@ -133,7 +138,9 @@ pub enum Command {
     /// Show and renew the keys of the hub
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Manage consumer groups
+    /// Show who changed what
+    Changes(changes::ChangesArgs),
+    /// Manage consumer groups, and show their lag
     #[command(subcommand)]
     ConsumerGroup(consumer_group::ConsumerGroupCommand),
     /// Manage message routes
@@ -141,7 +148,7 @@ pub enum Command {
     Route(route::RouteCommand),
     /// Manage endpoints for message routes
     #[command(subcommand)]
-    Endpoint(endpoint::EndpointCommand),
+    Endpoint(Box<endpoint::EndpointCommand>),
     /// Export all devices and modules to a file or blob container
     Export(Box<transfer::ExportArgs>),
     /// Import devices and modules from a file or blob container
@@ -226,6 +233,8 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::Method(command) => finish(run_client(method::run(&command))),
         Command::C2d(command) => finish(run_client(c2d::run(&command))),
         Command::Configuration(command) => finish(run_client(configuration::run(&command))),
+        Command::Rollout(command) => finish(run_client(rollout::run(&command))),
+        Command::Changes(args) => finish(run_client(changes::run(&args))),
         Command::Job(command) => finish(run_client(job::run(&command))),
         Command::Enrollment(command) => finish(run_client(enrollment::run(&command))),
         Command::Ca(command) => finish(run_client(ca::run(&command))),

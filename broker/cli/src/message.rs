@@ -1,4 +1,6 @@
-//! `ironhub message list|trace|watch`: finds the messages of devices, and explains where they went.
+//! `ironhub message list|trace|watch|chart`: finds the messages of devices, and explains where they went.
+
+mod chart;
 
 use std::time::Duration;
 
@@ -8,7 +10,7 @@ use ironhub_api::replies::inspection::{
     ActivityEvent, DeliveryState, MessagePreview, TracedDestination,
 };
 use ironhub_api::replies::status::HealthStatus;
-use ironhub_client::RestClient;
+use ironhub_client::{MessageFilter, RestClient};
 use ironhub_domain::event::MessageKey;
 use ironhub_domain::routing::{ExplainedPart, ExplainedRoute};
 use ironhub_domain::time::UnixMs;
@@ -26,6 +28,10 @@ List the last messages of a device, and ask where one of them went, by its key o
   ironhub message list --device dev1
   ironhub message trace dev1 m-17
 
+Search an event log, and draw the numbers that a device has sent:
+  ironhub message list --log events --contains overheat
+  ironhub message chart dev1
+
 Show everything between a device and the hub: telemetry, twin changes, methods and cloud-to-device messages:
   ironhub message watch dev1
 
@@ -35,7 +41,7 @@ The hub forgets a message that no endpoint stores any longer, unless its device 
 #[derive(Clone, Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub enum MessageCommand {
-    /// List the newest messages in all endpoints
+    /// List and search the stored messages, the newest first
     #[command(after_help = EXAMPLES)]
     List(ListArgs),
     /// Show why a message was delivered, or not
@@ -44,6 +50,9 @@ pub enum MessageCommand {
     /// Show everything between a device and the hub as it happens
     #[command(after_help = EXAMPLES)]
     Watch(WatchArgs),
+    /// Draw the numbers in the newest messages of a device
+    #[command(after_help = EXAMPLES)]
+    Chart(chart::ChartArgs),
 }
 
 #[derive(Clone, Debug, Args)]
@@ -54,6 +63,15 @@ pub struct ListArgs {
     /// Only messages with this message id
     #[arg(long, value_name = "ID")]
     pub message_id: Option<String>,
+    /// Only messages in this event log, or waiting for this endpoint [default: all endpoints]
+    #[arg(long, value_name = "NAME")]
+    pub log: Option<String>,
+    /// Only messages with this text in their body, their device id or a property
+    #[arg(long, value_name = "TEXT")]
+    pub contains: Option<String>,
+    /// Only messages before this time, in ISO 8601 format
+    #[arg(long, value_name = "TIME")]
+    pub before: Option<String>,
     /// Maximum number of messages
     #[arg(long, value_name = "N", default_value_t = 20)]
     pub limit: usize,
@@ -96,20 +114,20 @@ pub async fn run(command: &MessageCommand) -> Result<(), CommandError> {
         MessageCommand::List(args) => print_list(args).await,
         MessageCommand::Trace(args) => trace(args).await,
         MessageCommand::Watch(args) => watch(args).await,
+        MessageCommand::Chart(args) => chart::run(args).await,
     }
 }
 
-async fn find(
+pub(crate) async fn find(
     rest: &RestClient,
-    device: Option<&str>,
-    message_id: Option<&str>,
+    filter: MessageFilter<'_>,
+    mut before: Option<String>,
     limit: usize,
 ) -> Result<Vec<MessagePreview>, CommandError> {
     let progress = ProgressBar::new_spinner().with_finish(indicatif::ProgressFinish::AndClear);
     let mut messages = Vec::new();
-    let mut before = None;
     loop {
-        let page = rest.find_messages(device, message_id, before.as_deref()).await?;
+        let page = rest.find_messages(filter, before.as_deref()).await?;
         messages.extend(page.messages);
         before = page.before.map(UnixMs::iso8601);
         match &before {
@@ -125,8 +143,14 @@ async fn find(
 
 async fn print_list(args: &ListArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
-    let messages =
-        find(&rest, args.device.as_deref(), args.message_id.as_deref(), args.limit).await?;
+    let filter = MessageFilter {
+        device: args.device.as_deref(),
+        message_id: args.message_id.as_deref(),
+        log: args.log.as_deref(),
+        text: args.contains.as_deref(),
+        dead_letters_of: None,
+    };
+    let messages = find(&rest, filter, args.before.clone(), args.limit).await?;
     if args.json {
         return print_json(&messages);
     }
@@ -151,7 +175,12 @@ async fn trace(args: &TraceArgs) -> Result<(), CommandError> {
     let key = if is_key {
         message.clone()
     } else {
-        let found = find(&rest, Some(device), Some(message), 1).await?;
+        let filter = MessageFilter {
+            device: Some(device),
+            message_id: Some(message),
+            ..MessageFilter::default()
+        };
+        let found = find(&rest, filter, None, 1).await?;
         let why = format!(
             "no endpoint has a message {message:?} of {device}: it was refused, matched no route, was delivered long ago, or has \
              expired. `ironhub device log {device}` shows refused messages and those without a route"

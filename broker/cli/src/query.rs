@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::connection::ConnectionArgs;
 use super::output::{escape, text};
 use super::progress_bar::style;
+use super::resource::{ListOutput, Listing};
 use super::{CommandError, colored_stdout, hint, table};
 
 /// Maximum number of rows that the hub returns per page.
@@ -30,6 +31,9 @@ List modules. In a pipe, columns are separated by tabs and there is no heading:
   ironhub query \"SELECT deviceId, moduleId FROM devices.modules WHERE moduleId = 'camera'\"
   ironhub query \"SELECT deviceId FROM devices WHERE status = 'disabled'\" | cut -f1
 
+Export the 100 devices with the lowest battery:
+  ironhub query \"SELECT deviceId, properties.reported.battery FROM devices\" --sort battery --limit 100 --csv > low.csv
+
 Print each twin as a JSON object on one line:
   ironhub query \"SELECT * FROM devices\" --page-size 1000 --json | jq -r .deviceId";
 
@@ -39,6 +43,9 @@ pub struct QueryArgs {
     /// Query: SELECT ... FROM devices|devices.modules|devices.jobs [WHERE ...] [GROUP BY ...]
     #[arg(value_name = "QUERY")]
     pub text: String,
+    /// Sort by this column; with a minus before it, the highest value comes first. Each page of 1000 rows reads all devices
+    #[arg(long, value_name = "COLUMN", allow_hyphen_values = true, conflicts_with = "page_size")]
+    pub sort: Option<String>,
     /// Number of rows per page
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=i64::from(PAGE_ROWS_MAX)))]
     pub page_size: u16,
@@ -48,33 +55,74 @@ pub struct QueryArgs {
     /// Print each row as a JSON object on one line
     #[arg(long)]
     pub json: bool,
+    /// Print comma-separated values with a heading
+    #[arg(long, conflicts_with = "json")]
+    pub csv: bool,
     #[command(flatten)]
     pub connection: ConnectionArgs,
 }
 
+impl QueryArgs {
+    /// For the lists of other commands.
+    pub(crate) fn new(text: String, connection: &ConnectionArgs) -> Self {
+        Self {
+            text,
+            sort: None,
+            page_size: PAGE_ROWS_MAX,
+            limit: None,
+            json: false,
+            csv: false,
+            connection: connection.clone(),
+        }
+    }
+}
+
 pub async fn run(args: &QueryArgs) -> Result<(), CommandError> {
+    print_rows(args, None).await
+}
+
+/// Like [`run`], but JSON is an array, as in all lists.
+pub(crate) async fn list(args: &QueryArgs) -> Result<(), CommandError> {
+    const ARRAY: Listing<Value> = Listing { heading: &[], row: |_| Vec::new(), empty_hint: None };
+    print_rows(args, args.json.then(|| ARRAY.pages(true))).await
+}
+
+async fn print_rows(
+    args: &QueryArgs,
+    mut array: Option<ListOutput<'_, Value>>,
+) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     let mut output = Output::new(args);
     let progress = progress(args);
     let mut left = args.limit.unwrap_or(u64::MAX);
     let mut continuation: Option<String> = None;
     loop {
-        let page_size =
-            usize::from(args.page_size).min(usize::try_from(left).unwrap_or(usize::MAX));
-        let mut page = rest.query::<Value>(&args.text, page_size, continuation.as_deref()).await?;
+        let page_size = if args.sort.is_some() { PAGE_ROWS_MAX } else { args.page_size };
+        let page_size = usize::from(page_size).min(usize::try_from(left).unwrap_or(usize::MAX));
+        let mut page = rest
+            .sorted_query::<Value>(
+                &args.text,
+                args.sort.as_deref(),
+                page_size,
+                continuation.as_deref(),
+            )
+            .await?;
         // The result of GROUP BY is always a single page, of any size.
         page.rows.truncate(usize::try_from(left).unwrap_or(usize::MAX));
         let count = page.rows.len() as u64;
         left = left.saturating_sub(count);
         progress.inc(count);
         continuation = page.continuation.take();
-        let accepts_more = output.add(page)?;
+        let accepts_more = match &mut array {
+            Some(array) => array.add(&page.rows).map(|()| true)?,
+            None => output.add(page)?,
+        };
         if continuation.is_none() || left == 0 || !accepts_more {
             break;
         }
     }
     progress.finish_and_clear();
-    output.finish()?;
+    array.map_or_else(|| output.finish(), ListOutput::finish)?;
     if continuation.is_some() {
         hint("\nThere may be more rows.");
     }
@@ -107,7 +155,7 @@ struct Column {
 
 impl<'a> Output<'a> {
     fn new(args: &'a QueryArgs) -> Self {
-        let aligned = std::io::stdout().is_terminal();
+        let aligned = std::io::stdout().is_terminal() && !args.csv;
         Self { args, aligned, columns: Vec::new(), rows: Vec::new() }
     }
 
@@ -120,6 +168,17 @@ impl<'a> Output<'a> {
         }
         if self.columns.is_empty() {
             self.columns = columns(&self.args.text, &page);
+            if self.args.csv {
+                out.write_all(&to_csv([self.columns.iter().map(|column| column.key.clone())])?)?;
+            }
+        }
+        if self.args.csv {
+            let rows = page
+                .rows
+                .iter()
+                .map(|row| self.columns.iter().map(|column| csv_cell(&row[&column.key])));
+            out.write_all(&to_csv(rows)?)?;
+            return Ok(true);
         }
         let rows: Vec<Vec<String>> = page
             .rows
@@ -205,6 +264,19 @@ fn cell(value: &Value) -> String {
             escape(&value.to_string())
         }
     }
+}
+
+/// Devices choose some of the texts, and a spreadsheet must not run them as formulas (OWASP, "CSV Injection").
+fn csv_cell(value: &Value) -> String {
+    let is_formula =
+        value.as_str().is_some_and(|text| text.trim_start().starts_with(['=', '+', '-', '@']));
+    format!("{}{}", if is_formula { "'" } else { "" }, cell(value))
+}
+
+fn to_csv(rows: impl IntoIterator<Item: Iterator<Item = String>>) -> std::io::Result<Vec<u8>> {
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    rows.into_iter().try_for_each(|row| writer.write_record(row))?;
+    writer.into_inner().map_err(csv::IntoInnerError::into_error)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! `ironhub connection list|disconnect`: the connections of devices and modules.
 
+use std::net::IpAddr;
+
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_api::replies::identities::Connection;
@@ -47,6 +49,9 @@ pub struct ListArgs {
     /// List only the connections of this device and its modules
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub device: Option<String>,
+    /// List only the connections from this IP address
+    #[arg(long, value_name = "ADDRESS")]
+    pub address: Option<IpAddr>,
     /// Print a JSON array
     #[arg(long)]
     pub json: bool,
@@ -64,13 +69,14 @@ pub struct DisconnectArgs {
 }
 
 const LISTING: Listing<Connection> = Listing {
-    heading: &["DEVICE", "ADDRESS", "PROTOCOL", "CONNECTED SINCE"],
+    heading: &["DEVICE", "ADDRESS", "PROTOCOL", "CONNECTED SINCE", "NODE"],
     row: |connection| {
         vec![
             identity(connection),
             address(connection),
             connection.protocol.clone().unwrap_or_default(),
             connection.connected_time.iso8601(),
+            connection.node.map(|node| node.to_string()).unwrap_or_default(),
         ]
     },
     empty_hint: Some("No device is connected. Find out why: ironhub device log"),
@@ -83,6 +89,8 @@ pub async fn run(command: &SessionCommand) -> Result<(), CommandError> {
         SessionCommand::List(args) => {
             let mut connections =
                 args.connection.rest()?.connections(args.device.as_deref()).await?;
+            let wanted = args.address.map(|address| address.to_canonical().to_string());
+            connections.retain(|connection| wanted.is_none() || connection.address == wanted);
             connections.sort_by_cached_key(identity);
             LISTING.print(&connections, args.json)
         }

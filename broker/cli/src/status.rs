@@ -1,13 +1,17 @@
 //! `ironhub status`: shows whether everything works.
 
+use ironhub_api::replies::backups::BackupList;
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
 use ironhub_api::replies::status::HubStatus;
 use ironhub_client::ClientError;
 use ironhub_client::cluster::admin_status;
 use ironhub_domain::monitor::{Problem, Severity};
+use ironhub_domain::version::ClusterVersion;
 
 use super::cluster::{ReportArgs, SourceArgs};
-use super::output::{escape, join_ids, note_missing_nodes, print_fields, print_json, println};
+use super::output::{
+    escape, format_time, join_ids, note_missing_nodes, print_fields, print_json, println,
+};
 use super::{CommandError, table};
 
 pub const EXAMPLES: &str = "\
@@ -18,7 +22,8 @@ Show the problems of the hub, its traffic, and the delay of each destination:
 Exits with 1 if there is a critical problem. `ironhub console` also shows the last hour and day.";
 
 pub async fn run(args: &ReportArgs) -> Result<(), CommandError> {
-    let status = match args.source.connection.rest()?.status().await {
+    let rest = args.source.connection.rest()?;
+    let status = match rest.status().await {
         Err(error) => return Err(explain(error, &args.source).await),
         Ok(status) => status,
     };
@@ -26,7 +31,8 @@ pub async fn run(args: &ReportArgs) -> Result<(), CommandError> {
     if args.json {
         print_json(&status)?
     } else {
-        print_status(&status)?
+        // Only owners may ask for the backups.
+        print_status(&status, rest.backups().await.ok())?
     }
     match status.monitoring.problems.iter().find(|problem| problem.severity == Severity::Critical) {
         Some(problem) => Err(CommandError::Refused(escape(&problem.summary))),
@@ -65,7 +71,12 @@ fn diagnose(cluster: &ClusterStatus) -> Option<String> {
     })
 }
 
-fn print_status(status: &HubStatus) -> Result<(), CommandError> {
+fn describe_backups(BackupList { latest, running }: BackupList) -> String {
+    let latest = latest.map_or("none; run `ironhub backup create`".into(), |time| time.iso8601());
+    if running.is_empty() { latest } else { format!("{latest} (one is running)") }
+}
+
+fn print_status(status: &HubStatus, backups: Option<BackupList>) -> Result<(), CommandError> {
     let problems = &status.monitoring.problems;
     if problems.is_empty() {
         println("No problems.")?;
@@ -77,6 +88,14 @@ fn print_status(status: &HubStatus) -> Result<(), CommandError> {
     }
     let figures = &status.monitoring.figures;
     let devices = status.devices.as_ref();
+    let cluster = &status.monitoring.cluster;
+    let expiries =
+        cluster.nodes.iter().filter_map(|node| node.resources.as_ref()?.certificate_expiry_time);
+    let programs = cluster
+        .nodes
+        .iter()
+        .filter_map(|node| node.status.version.as_ref()?.parse::<ClusterVersion>().ok());
+    let upgrade = programs.max().filter(|newest| *newest > cluster.version);
     println("")?;
     print_fields(&[
         (
@@ -89,11 +108,21 @@ fn print_status(status: &HubStatus) -> Result<(), CommandError> {
         ("To destinations", format!("{:.1}/s", figures.delivered)),
         ("To devices", format!("{:.1}/s", figures.sent)),
         ("Refused", format!("{:.1}/s", figures.refused)),
+        ("Newest backup", backups.map(describe_backups).unwrap_or_default()),
+        ("Certificate ends", format_time(expiries.min())),
+        (
+            "Upgrade",
+            upgrade
+                .map(|newest| format!("to {newest} needs `ironhub cluster finalize`"))
+                .unwrap_or_default(),
+        ),
     ])?;
     println("")?;
     let rows = status.destinations.iter().flatten().cloned().map(|destination| {
         let (waiting, delay) = match destination.partitions {
-            0 => ("-".into(), "-".into()),
+            0 if destination.health.is_none() && destination.waiting == 0 => {
+                ("-".into(), "-".into())
+            }
             _ => (destination.waiting.to_string(), format!("{:?}", destination.delay_seconds)),
         };
         let group = destination.consumer_group.unwrap_or_else(|| "-".into());

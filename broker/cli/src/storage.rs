@@ -53,7 +53,7 @@ pub enum StorageCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct RenewKeyArgs {
-    /// Renew it even if configurations contain signed URLs
+    /// Renew it even if rollouts contain signed URLs
     #[arg(long)]
     pub force: bool,
     #[command(flatten)]

@@ -1,8 +1,10 @@
 //! `ironhub twin show|update`.
 
+use std::collections::BTreeMap;
+
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use ironhub_client::Target;
+use ironhub_client::{RestClient, Target};
 use serde_json::{Value, json};
 
 use super::confirmation::{Confirmation, configurations};
@@ -97,13 +99,34 @@ pub async fn run(command: &TwinCommand) -> Result<(), CommandError> {
             let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };
             let twin = rest.twin(target).await?;
-            print(&twin, args.json)
+            print(&twin, args.json)?;
+            if !args.json && twin["configurations"].is_object() {
+                for (path, rollout) in read_controlled(&rest, target).await {
+                    println(&escape(&format!("The rollout {rollout} sets {path}.")))?;
+                }
+            }
+            Ok(())
         }
         TwinCommand::Update(args) => {
             let rest = args.connection.rest()?;
             let target = Target { device: &args.id, module: args.module.as_deref() };
             let etag = args.if_match.as_deref();
             let body = patch(&args.tags, &args.desired);
+            if let Some(desired) = &args.desired {
+                let mut conflicts = read_controlled(&rest, target).await;
+                conflicts.retain(|path, _| args.replace || changes_path(desired, path));
+                for (path, rollout) in &conflicts {
+                    eprintln!(
+                        "warning: the rollout {rollout} sets {}, and restores it at once",
+                        escape(path)
+                    );
+                }
+                let effect =
+                    "To change this for good, update the rollout, or exclude the device from it.";
+                args.confirmation
+                    .ask(async { Ok((!conflicts.is_empty()).then(|| effect.into())) })
+                    .await?;
+            }
             if args.replace {
                 args.confirmation.ask(configurations::replace_twin(&rest, target, &body)).await?;
             }
@@ -115,6 +138,21 @@ pub async fn run(command: &TwinCommand) -> Result<(), CommandError> {
             Ok(())
         }
     }
+}
+
+/// The paths that rollouts set, with their ids. Version 0.1 of the hub does not tell, and the command itself reports other errors.
+async fn read_controlled(rest: &RestClient, target: Target<'_>) -> BTreeMap<String, String> {
+    rest.controlled_properties(target).await.map(|reply| reply.properties).unwrap_or_default()
+}
+
+/// Whether a patch has a value at a path, or replaces an object above it.
+fn changes_path(patch: &Value, path: &str) -> bool {
+    path.split('.')
+        .try_fold(
+            patch,
+            |value, name| if value.is_object() { value.get(name) } else { Some(value) },
+        )
+        .is_some()
 }
 
 /// Returns the body of an update, with only the given sections.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
-use ironhub_api::replies::backups::NewBackup;
+use ironhub_api::replies::backups::{BackupList, NewBackup};
 
 use super::http::{HttpClient, UNLIMITED};
 use super::rest::{Call, RESPONSE_TIMEOUT, read_refusal};
@@ -35,6 +35,11 @@ pub struct BackupReader {
 }
 
 impl RestClient {
+    /// The time of the newest stored backup, and the running ones.
+    pub async fn backups(&self) -> Result<BackupList, ClientError> {
+        self.fetch(Call::new(Method::GET, "/backups")).await
+    }
+
     /// Begins a backup with everything that the hub has acknowledged so far.
     pub async fn begin_backup(&self) -> Result<BackupReader, ClientError> {
         let NewBackup { id, hub, disk_bytes, keep_free_bytes } =

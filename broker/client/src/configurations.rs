@@ -2,6 +2,7 @@
 
 use hyper::Method;
 use ironhub_domain::configuration::ConfigurationView;
+use ironhub_domain::configuration::view::RolloutView;
 use serde_json::Value;
 
 use super::percent::encode;
@@ -28,6 +29,25 @@ impl RestClient {
     ) -> Result<ConfigurationView, ClientError> {
         let call = Call::new(Method::PUT, path(id)).if_match(etag).json(configuration);
         self.fetch(call).await
+    }
+
+    /// Lists all configurations with the progress of their devices.
+    pub async fn rollouts(&self) -> Result<Vec<RolloutView>, ClientError> {
+        self.fetch(Call::new(Method::GET, "/rollouts")).await
+    }
+
+    /// Returns one of [`Self::rollouts`].
+    pub async fn rollout(&self, id: &str) -> Result<RolloutView, ClientError> {
+        self.fetch(Call::new(Method::GET, format!("/rollouts/{}", encode(id)))).await
+    }
+
+    /// `action` is `pause`, `resume`, `advance?stage=N` or `rollback`.
+    pub async fn control_rollout(
+        &self,
+        id: &str,
+        action: &str,
+    ) -> Result<RolloutView, ClientError> {
+        self.fetch(Call::new(Method::POST, format!("/rollouts/{}/{action}", encode(id)))).await
     }
 
     /// Deletes a configuration, with any ETag.

@@ -1,12 +1,29 @@
 //! The status of the hub, and the messages of devices.
 
 use hyper::Method;
-use ironhub_api::replies::inspection::{C2dQueue, DeviceActivity, MessagePage, MessageTrace};
+use ironhub_api::replies::inspection::{
+    C2dQueue, DeviceActivity, DeviceSeries, MessagePage, MessageTrace,
+};
 use ironhub_api::replies::status::HubStatus;
 
 use super::percent::encode;
 use super::rest::{Call, device_path};
 use super::{ClientError, RestClient};
+
+/// Selects stored messages. The default selects all.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MessageFilter<'a> {
+    /// A device with its modules.
+    pub device: Option<&'a str>,
+    /// The id that the sender has given the message.
+    pub message_id: Option<&'a str>,
+    /// The name of an endpoint.
+    pub log: Option<&'a str>,
+    /// A text in the body, the device id or a property.
+    pub text: Option<&'a str>,
+    /// The name of a webhook.
+    pub dead_letters_of: Option<&'a str>,
+}
 
 impl RestClient {
     /// The problems, figures, destinations and nodes of the hub.
@@ -27,12 +44,29 @@ impl RestClient {
     /// One page of stored messages, the newest first. `before` is this member of the previous page.
     pub async fn find_messages(
         &self,
-        device: Option<&str>,
-        message_id: Option<&str>,
+        filter: MessageFilter<'_>,
         before: Option<&str>,
     ) -> Result<MessagePage, ClientError> {
-        let call = Call::new(Method::GET, "/messages").parameter("deviceId", device);
-        self.fetch(call.parameter("messageId", message_id).parameter("before", before)).await
+        let path = filter
+            .dead_letters_of
+            .map(|name| format!("/routing/endpoints/{}/deadLetters", encode(name)));
+        let call = Call::new(Method::GET, path.unwrap_or("/messages".into()))
+            .parameter("deviceId", filter.device)
+            .parameter("messageId", filter.message_id)
+            .parameter("log", filter.log)
+            .parameter("contains", filter.text);
+        self.fetch(call.parameter("before", before)).await
+    }
+
+    /// One page of the numbers in the messages of a device, like [`Self::find_messages`].
+    pub async fn series(
+        &self,
+        device: &str,
+        max: usize,
+        before: Option<&str>,
+    ) -> Result<DeviceSeries, ClientError> {
+        let call = Call::new(Method::GET, format!("{}/series", device_path(device)));
+        self.fetch(call.parameter("top", Some(max)).parameter("before", before)).await
     }
 
     /// A message with the results of its routes and deliveries.

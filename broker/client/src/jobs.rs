@@ -1,7 +1,7 @@
 //! Scheduled jobs (service-protocols.md 2.9).
 
 use hyper::Method;
-use ironhub_domain::job::JobView;
+use ironhub_domain::job::{JobType, JobView};
 use serde_json::Value;
 
 use super::percent::encode;
@@ -11,7 +11,11 @@ use super::{ClientError, RestClient};
 impl RestClient {
     /// Creates a job and returns it.
     pub async fn create_job(&self, id: &str, job: &Value) -> Result<JobView, ClientError> {
-        self.fetch(Call::new(Method::PUT, job_path(id)).json(job)).await
+        let is_standard =
+            job["type"].as_str().and_then(JobType::parse).is_none_or(JobType::is_standard);
+        let path =
+            if is_standard { job_path(id) } else { format!("/jobs/registry/{}", encode(id)) };
+        self.fetch(Call::new(Method::PUT, path).json(job)).await
     }
 
     /// Returns a job with its progress.
@@ -28,7 +32,7 @@ impl RestClient {
         let mut jobs = Vec::new();
         let mut continuation = None;
         loop {
-            let call = Call::new(Method::GET, "/jobs/v2/query")
+            let call = Call::new(Method::GET, "/jobs/v2/query?all=true")
                 .parameter("jobType", job_type)
                 .parameter("jobStatus", status);
             let (page, next) = self.fetch_page(call, continuation.as_deref()).await?;

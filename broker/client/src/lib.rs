@@ -25,6 +25,7 @@ pub mod container_name;
 pub mod device_http;
 mod diagnostics;
 pub mod error;
+mod fleet;
 pub mod http;
 pub mod hub;
 pub mod identities;
@@ -49,6 +50,7 @@ pub use connection_string::{
 };
 pub use device_http::DeviceHttp;
 pub use error::ClientError;
+pub use inspection::MessageFilter;
 pub use messages::{FeedbackBatch, OutgoingMessage};
 pub use queries::ResultPage;
 pub use rest::RestClient;

@@ -26,7 +26,19 @@ impl RestClient {
         rows_max: usize,
         continuation: Option<&str>,
     ) -> Result<ResultPage<Row>, ClientError> {
+        self.sorted_query(text, None, rows_max, continuation).await
+    }
+
+    /// The same in the order of a column. A minus before its name reverses the order.
+    pub async fn sorted_query<Row: DeserializeOwned>(
+        &self,
+        text: &str,
+        order: Option<&str>,
+        rows_max: usize,
+        continuation: Option<&str>,
+    ) -> Result<ResultPage<Row>, ClientError> {
         let mut call = Call::new(Method::POST, "/devices/query")
+            .parameter("orderBy", order)
             .header("x-ms-max-item-count", rows_max.to_string())
             .json(&json!({"query": text}));
         if let Some(token) = continuation {

@@ -1,8 +1,12 @@
 //! Routes, endpoints and enrichments over HTTPS.
 
+use std::time::Duration;
+
 use hyper::Method;
-use ironhub_api::replies::status::HealthReport;
+use ironhub_api::replies::status::{EndpointTest, HealthReport, Redelivery};
+use ironhub_domain::limits::WEBHOOK_TIMEOUT_SECONDS;
 use ironhub_domain::routing::{Endpoint, MatchingRoutes, RouteTestResult, RouteView, RoutingView};
+use ironhub_domain::time::UnixMs;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -57,6 +61,39 @@ impl RestClient {
         self.fetch(Call::new(Method::PUT, path(RoutingList::Endpoints, name)).json(body)).await
     }
 
+    /// Changes an endpoint with a JSON merge patch, and returns it.
+    pub async fn patch_endpoint(&self, name: &str, patch: &Value) -> Result<Endpoint, ClientError> {
+        self.fetch(Call::new(Method::PATCH, path(RoutingList::Endpoints, name)).json(patch)).await
+    }
+
+    /// `action` is `pause`, `resume` or `retry`.
+    pub async fn control_endpoint(&self, name: &str, action: &str) -> Result<(), ClientError> {
+        self.call(endpoint_action(name, action)).await.map(drop)
+    }
+
+    /// Tests an endpoint as it would be after a patch.
+    pub async fn test_endpoint(
+        &self,
+        name: &str,
+        patch: &Value,
+    ) -> Result<EndpointTest, ClientError> {
+        let mut call = endpoint_action(name, "test").json(patch);
+        call.wait_time = Duration::from_secs(*WEBHOOK_TIMEOUT_SECONDS.end());
+        self.fetch(call).await
+    }
+
+    /// Sends dead letters again. `before` is this member of the previous reply.
+    pub async fn redeliver(
+        &self,
+        name: &str,
+        before: Option<UnixMs>,
+    ) -> Result<Redelivery, ClientError> {
+        self.fetch(
+            endpoint_action(name, "redeliver").parameter("before", before.map(UnixMs::iso8601)),
+        )
+        .await
+    }
+
     /// Deletes a route or endpoint. Returns whether it existed.
     pub async fn delete_routing_part(
         &self,
@@ -93,4 +130,8 @@ fn path(list: RoutingList, name: &str) -> String {
         RoutingList::Endpoints => "endpoints",
     };
     format!("/routing/{list}/{}", encode(name))
+}
+
+fn endpoint_action(name: &str, action: &str) -> Call {
+    Call::new(Method::POST, format!("{}/{action}", path(RoutingList::Endpoints, name)))
 }

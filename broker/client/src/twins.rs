@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use ironhub_api::replies::identities::MethodResult;
+use ironhub_domain::configuration::view::ControlledProperties;
 use serde_json::{Value, json};
 
 use super::percent::encode;
@@ -59,6 +60,14 @@ impl RestClient {
     /// Returns a twin.
     pub async fn twin(&self, target: Target<'_>) -> Result<Value, ClientError> {
         self.fetch(Call::new(Method::GET, target.path("twins"))).await
+    }
+
+    /// The desired properties of a twin that rollouts set.
+    pub async fn controlled_properties(
+        &self,
+        target: Target<'_>,
+    ) -> Result<ControlledProperties, ClientError> {
+        self.fetch(Call::new(Method::GET, format!("{}/rollouts", target.path("twins")))).await
     }
 
     /// Merges the patch into a twin, or replaces the given sections with `replace`. With `etag`, the update fails if the

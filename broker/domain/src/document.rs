@@ -43,10 +43,14 @@ pub enum DocumentKind {
     DeviceAuthority,
     /// The [layout](crate::partition::PartitionLayout) of the partitions, from their first doubling on.
     Layout,
+    /// How far one consumer group has read one event log.
+    Positions,
+    /// An entry of the list of changes.
+    Change,
 }
 
 impl DocumentKind {
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 15] = [
         Self::Configuration,
         Self::Job,
         Self::Transfer,
@@ -60,6 +64,8 @@ impl DocumentKind {
         Self::LinkedHub,
         Self::DeviceAuthority,
         Self::Layout,
+        Self::Positions,
+        Self::Change,
     ];
 
     /// The number of this kind in records and commands. Numbers must never be reused.
@@ -73,6 +79,8 @@ impl DocumentKind {
             Self::SharedFile => 7,
             Self::Settings => 5,
             Self::Layout => 8,
+            Self::Positions => 9,
+            Self::Change => 10,
             Self::Enrollment => 27,
             Self::EnrollmentGroup => 28,
             Self::Registration => 29,
@@ -97,12 +105,19 @@ impl DocumentKind {
             Self::LinkedHub => LINKED_HUBS_MAX,
             // Only services create enrollments, like devices. A setting limits the registrations of all partitions.
             Self::Enrollment | Self::Registration => usize::MAX,
+            // The system leader deletes those of deleted groups, and the oldest changes.
+            Self::Positions | Self::Change => usize::MAX,
         }
     }
 
     /// Whether the documents are in the device partitions, each in that of its id.
     pub const fn is_partitioned(self) -> bool {
         matches!(self, Self::Enrollment | Self::Registration)
+    }
+
+    /// Whether the documents are only shown to people. No node has to notice their changes.
+    pub const fn is_informational(self) -> bool {
+        matches!(self, Self::Positions | Self::Change)
     }
 
     /// The name in errors, for the documents of provisioning.

@@ -27,6 +27,9 @@ impl ClusterVersion {
         _ => panic!("invalid version in Cargo.toml"),
     };
 
+    /// Adds the features for fleets: stored positions of consumers, troubles, rate limits, staged rollouts and the list of changes.
+    pub const V0_2: Self = Self::new(0, 2);
+
     /// For constants, such as the version that introduces a feature.
     pub const fn new(major: u16, minor: u16) -> Self {
         Self(major * MINORS + minor)

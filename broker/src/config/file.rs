@@ -64,6 +64,7 @@ pub(super) struct Tls {
 pub(super) struct Events {
     pub retention_hours: Option<Value>,
     pub retention_bytes: Option<u64>,
+    pub max_lag_seconds: Option<Value>,
     #[serde(skip_serializing)]
     pub consumer_groups: Option<Vec<String>>,
 }
@@ -115,6 +116,8 @@ pub(super) struct Provisioning {
 #[serde(deny_unknown_fields)]
 pub(super) struct Limits {
     pub profile: Option<String>,
+    pub device_messages_per_minute: Option<u64>,
+    pub device_bytes_per_minute: Option<u64>,
     #[serde(default, deserialize_with = "seconds")]
     pub handshake_seconds: Option<u64>,
     #[serde(default, deserialize_with = "seconds")]
@@ -167,6 +170,13 @@ impl FileConfig {
                 "move_bytes_per_second": cluster.move_bytes_per_second,
             })
         });
+        let limits = self.limits.as_ref().map(|limits| {
+            json!({
+                "profile": limits.profile,
+                "device_messages_per_minute": limits.device_messages_per_minute,
+                "device_bytes_per_minute": limits.device_bytes_per_minute,
+            })
+        });
         json!({
             "hostname": self.hostname,
             "fault_injection": self.fault_injection,
@@ -177,7 +187,7 @@ impl FileConfig {
             "amqp": self.amqp,
             "c2d": self.c2d,
             "twin": self.twin,
-            "limits": {"profile": self.limits.as_ref().and_then(|limits| limits.profile.as_ref())},
+            "limits": limits,
             "upload": upload,
             "cluster": cluster,
             "console": self.console,

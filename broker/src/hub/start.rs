@@ -360,6 +360,7 @@ impl Parts {
         }
         let outbound = config.outbound.clone();
         actix_rt::spawn(Deliveries { state: state.clone(), blobs: blob.clone(), outbound }.run());
+        actix_rt::spawn(self.leader.clone().report_troubles());
         housekeeping::start(environment, state, &self.gate);
         self.started.send_replace(Some(Rc::new(Started { blob, write_hub_env: Box::new(write) })));
         Ok(())

@@ -34,6 +34,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::PolicySet;
 use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::partition::{Command, Outcome};
+use ironhub_domain::version::ClusterVersion;
 
 use crate::leader::actor::DeviceHandle;
 use crate::leader::context::NodeFacts;
@@ -132,6 +133,11 @@ impl Leader {
 
     pub(crate) fn facts(&self) -> &NodeFacts {
         self.state.facts()
+    }
+
+    /// The version that the hub works with.
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        self.state.partition(PartitionId::System).cluster_version()
     }
 
     /// The number of partitions that have devices.

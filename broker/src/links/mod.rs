@@ -72,9 +72,9 @@ pub(crate) trait SessionPort: Send + Sync + 'static {
     /// Locks of cloud-to-device messages that will not be sent if the session ends now.
     fn unsent_c2d(&self) -> Vec<LockToken>;
 
-    /// Whether the session is on another node, so that its subscriptions may still be on their way.
-    fn is_remote(&self) -> bool {
-        false
+    /// The node of the session, if it is another one. Its subscriptions may then still be on their way.
+    fn remote_node(&self) -> Option<NodeId> {
+        None
     }
 
     /// Whether events still reach the session. Otherwise its link is broken.

@@ -7,6 +7,7 @@ const RETRIED: &str = "ironhub.routing.retried.total";
 const DEAD_LETTERED: &str = "ironhub.routing.dead_lettered.total";
 const DROPPED: &str = "ironhub.routing.dropped.total";
 const BACKLOG: &str = "ironhub.routing.backlog";
+const PAUSED: &str = "ironhub.routing.paused";
 
 pub(super) fn describe() {
     describe_counter!(DELIVERED, Unit::Count, "messages delivered to an endpoint");
@@ -18,6 +19,7 @@ pub(super) fn describe() {
     );
     describe_counter!(DROPPED, Unit::Count, "undeliverable messages that were dropped");
     describe_gauge!(BACKLOG, Unit::Count, "messages waiting for delivery to an endpoint");
+    describe_gauge!(PAUSED, "1 while an endpoint is paused");
 }
 
 /// Lets the counters of an endpoint start with 0, so that alerts notice the first event.
@@ -45,4 +47,8 @@ pub(crate) fn count_dropped(endpoint: &str, count: u64) {
 
 pub(crate) fn backlog(endpoint: &str, count: u64) {
     gauge!(BACKLOG, "endpoint" => endpoint.to_owned()).set(count as f64);
+}
+
+pub(crate) fn set_paused(endpoint: &str, is_paused: bool) {
+    gauge!(PAUSED, "endpoint" => endpoint.to_owned()).set(u8::from(is_paused));
 }

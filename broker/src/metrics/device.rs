@@ -11,6 +11,7 @@ use metrics::{Counter, Gauge, Unit, counter, describe_counter, describe_gauge, g
 
 /// D2C messages that were acknowledged after they were committed and applied.
 pub const D2C_ACCEPTED: &str = "ironhub.d2c.accepted.total";
+const RATE_LIMITED: &str = "ironhub.d2c.rate_limited.total";
 /// D2C messages refused, by error.
 pub const D2C_REFUSED: &str = "ironhub.d2c.refused.total";
 /// Messages and events that were dropped because they match no route.
@@ -51,6 +52,12 @@ pub(crate) fn count_problem(cause: Cause) {
 }
 
 pub(super) fn describe() {
+    describe_counter!(
+        RATE_LIMITED,
+        Unit::Count,
+        "periods of 10 s in which a device was over its rate limit"
+    );
+    counter!(RATE_LIMITED).increment(0);
     describe_counter!(PROBLEMS, Unit::Count, "refusals and disconnects in the device log");
     for cause in Cause::ALL.iter().filter(|cause| cause.is_problem()) {
         counter!(PROBLEMS, "cause" => cause.label()).increment(0);
@@ -196,4 +203,8 @@ pub(crate) fn reset() {
     connected_gauge().set(0.0);
     active(0);
     c2d_queued(0);
+}
+
+pub(crate) fn count_rate_limited() {
+    counter!(RATE_LIMITED).increment(1);
 }

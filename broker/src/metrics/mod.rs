@@ -4,6 +4,7 @@ pub(crate) mod backups;
 pub mod configurations;
 pub mod delivery;
 pub mod device;
+pub(crate) mod hub;
 pub mod keys;
 pub(crate) mod leaders;
 pub mod partitions;
@@ -35,4 +36,9 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     crate::blob::files::metrics::describe();
     ironhub_traces::describe();
     Ok(handle)
+}
+
+/// The text of `/metrics`.
+pub(crate) fn render(handle: &PrometheusHandle) -> String {
+    handle.render() + &hub::render()
 }

@@ -16,6 +16,9 @@ pub const CONNECTION_STATE: &str = "connectionState";
 /// The index of disabled devices. Its only value is `disabled`.
 pub const STATUS: &str = "status";
 
+/// The index of devices and modules with a trouble, by its kind and cause.
+pub const TROUBLE: &str = "trouble";
+
 /// The index of devices by the scope of their parent.
 pub const PARENT: &str = "parentScopes";
 
@@ -80,7 +83,15 @@ pub(super) fn of_device(device: Option<&DeviceIdentity>) -> Vec<Entry> {
 
 pub(super) fn of_presence(presence: Option<&Presence>) -> Vec<Entry> {
     let connected = presence.is_some_and(|presence| presence.connected);
-    entries(connected.then(|| (CONNECTION_STATE.to_owned(), "Connected".into())))
+    let trouble = presence.and_then(|presence| presence.trouble.as_ref());
+    let trouble = trouble
+        .map(|trouble| (TROUBLE.to_owned(), trouble.kind.index_value(&trouble.cause).into()));
+    entries(
+        connected
+            .then(|| (CONNECTION_STATE.to_owned(), "Connected".into()))
+            .into_iter()
+            .chain(trouble),
+    )
 }
 
 pub(super) fn of_twin(twin: Option<&Twin>, paths: &[String]) -> Vec<Entry> {

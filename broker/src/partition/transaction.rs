@@ -428,10 +428,12 @@ impl Transaction<'_, '_> {
         let before = self.presence(identity)?;
         let old = index::of_presence(before.as_ref());
         let new = index::of_presence(after);
-        if old.len() != new.len() && identity.module.is_none() {
+        let [was_connected, is_connected] = [before.as_ref(), after]
+            .map(|presence| presence.is_some_and(|presence| presence.connected));
+        if was_connected != is_connected && identity.module.is_none() {
             let mut counts = self.counts()?;
-            counts.connected -= old.len() as u64;
-            counts.connected += new.len() as u64;
+            counts.connected -= u64::from(was_connected);
+            counts.connected += u64::from(is_connected);
             self.put_counts(&counts);
         }
         self.move_entries(identity, old, new);

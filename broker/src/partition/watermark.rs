@@ -37,8 +37,12 @@ pub struct SystemChanges {
 impl SystemChanges {
     /// Counts a command that is being applied.
     pub(super) fn count(&mut self, command: &Command) {
-        self.all += 1;
         match command {
+            Command::PutDocument { kind, .. } | Command::DeleteDocument { kind, .. }
+                if kind.is_informational() =>
+            {
+                return;
+            }
             Command::PutDocument { kind, .. } | Command::DeleteDocument { kind, .. } => {
                 self.documents[*kind as usize] += 1;
             }
@@ -47,6 +51,7 @@ impl SystemChanges {
             }
             _ => {}
         }
+        self.all += 1;
     }
 
     /// Counts a change of all records, because they were replaced.

@@ -10,6 +10,7 @@
 //! | `state`, `requests`, `method_calls` | what a session remembers for the next leader |
 
 mod attachment;
+mod changes;
 mod live_session;
 mod method_calls;
 mod port;
@@ -30,7 +31,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
-use ironhub_api::replies::status::HealthReport;
+use ironhub_api::replies::event_logs::EventLogList;
+use ironhub_api::replies::status::{EndpointTest, HealthReport};
 use ironhub_api::requests::reads::IsRegistered;
 use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
@@ -40,7 +42,8 @@ use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::partition::{PartitionLayout, Stream};
 use ironhub_domain::provisioning::{Hubs, LinkedHub};
-use ironhub_domain::routing::EndpointKind;
+use ironhub_domain::routing::{Endpoint, EndpointKind};
+use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
@@ -68,6 +71,7 @@ pub struct Router {
     waiting_room: Arc<WaitingRoom>,
     /// The task of [`Router::shed_connections`].
     shedding: Arc<Mutex<Option<AbortHandle>>>,
+    open_changes: Arc<changes::OpenChanges>,
     #[cfg(test)]
     pub(crate) probe: Option<probe::Probe>,
 }
@@ -80,6 +84,7 @@ impl Router {
             table: SessionTable::start(leader.clone(), patience),
             waiting_room: Arc::default(),
             shedding: Arc::default(),
+            open_changes: Arc::default(),
             leader,
             #[cfg(test)]
             probe: None,
@@ -217,6 +222,11 @@ impl Router {
     /// Largest payload of a direct method, for requests and for responses, in bytes.
     pub fn method_payload_bytes_max(&self) -> usize {
         self.live_settings().load().method_payload_bytes_max()
+    }
+
+    /// The version that the hub works with.
+    pub(crate) fn cluster_version(&self) -> ClusterVersion {
+        self.leader.cluster_version()
     }
 
     /// The layout of the partitions.
@@ -364,6 +374,24 @@ impl Router {
     /// The health of an endpoint on all nodes.
     pub(crate) async fn endpoint_health(&self, name: &str) -> HealthReport {
         self.leader.inspector().endpoint_health(name).await
+    }
+
+    /// The same with the last response of a webhook.
+    pub(crate) async fn health_with_response(&self, name: &str) -> HealthReport {
+        self.leader.inspector().health_with_response(name).await
+    }
+
+    /// Sends a request without messages from this node to an endpoint, which need not be stored.
+    pub(crate) async fn test_endpoint(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<EndpointTest, HubError> {
+        self.leader.endpoints().test(endpoint).await
+    }
+
+    /// The event logs, with the lag of each consumer group.
+    pub(crate) async fn list_event_logs(&self) -> Result<EventLogList, HubError> {
+        self.leader.event_logs().list().await
     }
 
     /// Whether any of the partitions that answer has ever stored a message.

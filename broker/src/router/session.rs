@@ -14,6 +14,7 @@ use ironhub_api::session::{
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
+use ironhub_domain::device::rate_limit::Volume;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::partition::KeyHash;
@@ -91,6 +92,11 @@ impl DeviceSession {
             #[cfg(test)]
             probe: None,
         })
+    }
+
+    /// The telemetry that the device may send per minute; see [`Volume::ends_batch`].
+    pub fn rate_limit(&self) -> Volume {
+        self.live.0.table.leader.facts().settings.load().device_rate
     }
 
     /// The result of the login.

@@ -40,6 +40,8 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /cluster/partitions/{}/transfer/{}
          POST /cluster/partitions/{}/verify
          DELETE/PUT /consumerGroups/{}
+         POST /eventLogs/{}/consumerGroups/{}/forget
+         PUT /jobs/registry/{}
          GET /keys
          GET /keys/hub-ca/devices
          POST /keys/lock-out
@@ -51,7 +53,13 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /provisioning/linkedHubs
          DELETE/PUT /provisioning/linkedHubs/{}
          GET/PUT /routing
-         DELETE/GET/PUT /routing/endpoints/{}
+         DELETE/GET/PATCH/PUT /routing/endpoints/{}
+         GET /routing/endpoints/{}/deadLetters
+         POST /routing/endpoints/{}/pause
+         POST /routing/endpoints/{}/redeliver
+         POST /routing/endpoints/{}/resume
+         POST /routing/endpoints/{}/retry
+         POST /routing/endpoints/{}/test
          GET /routing/endpoints/{}/health
          DELETE/GET/PUT /routing/enrichments/{}
          DELETE/GET/PUT /routing/routes/{}
@@ -59,6 +67,8 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /routing/testall
          POST /routing/testnew
          GET/PATCH /settings
+         GET /storage/containers
+         GET /storage/containers/{}
          POST /storage/key/regenerate
          POST /subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/IotHubKeys/{}/listkeys
          DELETE/PUT /subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/eventHubEndpoints/{}/ConsumerGroups/{}
@@ -87,13 +97,24 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /registrations/query
          GET /registrations/{}
          POST /registrations/{}/query
+         GET /changes
+         GET /eventLogs
+         GET /rollouts
+         GET /rollouts/{}
          GET /statistics/devices
+         GET /statistics/senders
+         GET /statistics/troubles
          GET /status
          GET /status/history",
     ),
     (
         "iothubowner registryReadWrite",
         "DELETE/PUT /configurations/{}
+         DELETE/PUT /rollouts/{}
+         POST /rollouts/{}/advance
+         POST /rollouts/{}/pause
+         POST /rollouts/{}/resume
+         POST /rollouts/{}/rollback
          POST /devices
          POST /devices/keys/regenerate
          DELETE/PUT /devices/{}
@@ -121,6 +142,7 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /devices/query
          GET /devices/{}/activity
          DELETE/GET /devices/{}/commands
+         GET /devices/{}/series
          GET /devices/{}/traces/{}
          GET /messages
          POST /devices/{}/messages/deviceBound
@@ -140,6 +162,8 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/eventHubEndpoints/{}/ConsumerGroups/{}
          GET/PATCH/PUT /twins/{}
          POST /twins/{}/methods
+         GET /twins/{}/rollouts
+         GET /twins/{}/modules/{}/rollouts
          GET/PATCH/PUT /twins/{}/modules/{}
          POST /twins/{}/modules/{}/methods",
     ),

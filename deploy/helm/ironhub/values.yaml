@@ -14,7 +14,8 @@ partitions: 32
 doublePartitionsTo: 0
 # Settings of the hub, with the keys of docs/reference/settings.md, such as `events: {retention_hours: 72}`. A job
 # applies them after each installation and upgrade; nodes do not restart. Settings that you remove here keep their last
-# value
+# value. `limits: {device_messages_per_minute: 600}` slows noisy devices down, and `events: {max_lag_seconds: 600}` sets
+# the lag for the alert IronhubConsumerBehind
 settings: {}
 # Settings of the nodes, with the keys of docs/reference/settings.md, such as `limits: {connections: 50000}` or
 # `cluster: {isolation_seconds: 10}`. A change restarts the nodes one after another

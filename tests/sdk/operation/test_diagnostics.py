@@ -24,8 +24,8 @@ async def test_connections_are_listed_and_closed(hub):
     amqp = await RawDevice.connect(hub.device("listed-amqp"))
     await amqp.telemetry()
     expected = sorted([*((device.id, "mqtt") for device in devices), ("listed-00/m", "mqtt"), ("listed-amqp", "amqp")])
-    assert [(name, protocol) for name, _, protocol, _ in connections(hub)] == expected
-    [(_, address, _, since)] = connections(hub, "--device", "listed-01")
+    assert [(name, protocol) for name, _, protocol, _, _ in connections(hub)] == expected
+    [(_, address, _, since, _)] = connections(hub, "--device", "listed-01")
     assert f"{address} over mqtt since {since}" in cli(hub, "device", "show", "listed-01").stdout
 
     paged, query = [], ""

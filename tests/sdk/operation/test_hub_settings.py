@@ -44,7 +44,7 @@ def test_settings_are_shown_changed_and_applied(new_hub, tmp_path):
     )
     document = json.loads(ironhub(hub, "hub", "show", "--json"))
     assert set(keys(document)) == set(settings)
-    assert document["events"] == {"retention_hours": 48, "retention_bytes": None}
+    assert document["events"] == {"retention_hours": 48, "retention_bytes": None, "max_lag_seconds": 120}
 
     assert put(hub, "c2d.max_delivery_count=20", "query.indexed_tags=floor,place.building").splitlines() == [
         "c2d.max_delivery_count=20",

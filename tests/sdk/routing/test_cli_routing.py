@@ -1,27 +1,10 @@
 """The commands `ironhub route` and `ironhub endpoint`."""
 
 import json
-import os
-import subprocess
 
+from commands import ironhub
 from eventhub import wait_for
 from routing import put, send
-from waiting import LIMIT
-
-
-def ironhub(hub, *arguments, expect=0, text=""):
-    """Runs a command and checks its exit code. Returns standard output, or standard error if the command must fail."""
-    result = subprocess.run(
-        [os.environ["IRONHUB_BIN"], *arguments],
-        capture_output=True,
-        text=True,
-        check=False,
-        input=text,
-        timeout=LIMIT,
-        env={**os.environ, "IRONHUB_DATA_DIR": str(hub.data)},
-    )
-    assert result.returncode == expect, f"{arguments}: {result.returncode}\n{result.stdout}{result.stderr}"
-    return result.stdout if expect == 0 else result.stderr
 
 
 async def test_commands_manage_routes_and_endpoints(hub, device):
@@ -58,7 +41,7 @@ async def test_commands_manage_routes_and_endpoints(hub, device):
     document = ironhub(hub, "route", "show")
     assert secret not in document
     ironhub(hub, "route", "set", "-", text=document)
-    assert 'endpoint "alarms" not found' in ironhub(hub, "endpoint", "delete", "alarms", expect=1)
+    assert 'route "hot" uses endpoint "alarms"' in ironhub(hub, "endpoint", "delete", "alarms", expect=1)
     ironhub(hub, "route", "delete", "hot")
     ironhub(hub, "route", "delete", "hot")
     ironhub(hub, "route", "show", "hot", expect=1)

@@ -87,11 +87,17 @@ def test_import_follows_no_redirect_and_hides_response_bodies(new_hub, server):
 
 def test_internal_addresses_need_a_setting(new_hub, server, webhook):
     storage, hook = server(HEAD=(404, {}, b""), PUT=(201, MODIFIED, b"")), webhook()
-    hub = new_hub("--outbound-allow", "10.0.0.0/8").start()
+    earlier = new_hub("--outbound-allow", "127.0.0.1").start()
+    put(earlier, webhook_routing(hook))
+    earlier.stop()
+    hub = new_hub("--outbound-allow", "10.0.0.0/8", data=earlier.data).start()
     created = create(hub, type="export", outputBlobContainerUri=storage.container)
     job = wait_for_job(hub, created["jobId"])
     assert job["status"] == "failed" and "--outbound-allow 127.0.0.1" in job["failureReason"], job
-    put(hub, webhook_routing(hook))
+    refused = hub.registry.request("PUT", "/routing", webhook_routing(hook, url=f"{hook.url}2"))
+    assert refused.status == 400 and "--outbound-allow 127.0.0.1" in str(refused.json), refused
+    # A webhook that has become forbidden must not block other changes.
+    put(hub, webhook_routing(hook, timeoutInSeconds=20))
     asyncio.run(send(hub.device("caller"), "one"))
     until(lambda: health(hub, "hook")["healthStatus"] == "unhealthy", "the refusal of the webhook")
     assert "--outbound-allow 127.0.0.1" in health(hub, "hook")["lastKnownError"]

@@ -1,6 +1,7 @@
 //! Devices and modules (service-protocols.md 2.4), their connections, and the results of requests to them.
 
 use ironhub_domain::device::{Authentication, DeviceStatus, Thumbprints};
+use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Object;
 use serde::{Deserialize, Serialize};
@@ -144,6 +145,8 @@ pub struct Connection {
     pub port: Option<u16>,
     pub protocol: Option<String>,
     pub connected_time: UnixMs,
+    /// The node to which the client is connected.
+    pub node: Option<NodeId>,
 }
 
 /// `POST /devices/{id}/disconnect`.

@@ -36,6 +36,12 @@ pub struct MessagePreview {
     pub source: String,
     pub device_id: String,
     pub message_id: Option<String>,
+    /// Set for a dead letter: the last error of its webhook.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead_letter_reason: Option<String>,
+    /// The numbers in the body, if a search has asked for them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub numbers: BTreeMap<String, f64>,
     /// `None` if no log has the message any more.
     #[serde(flatten)]
     pub content: Option<MessageContent>,
@@ -59,6 +65,15 @@ pub struct MessagePage {
     /// Newest first.
     pub messages: Vec<MessagePreview>,
     /// The start of the next page.
+    pub before: Option<UnixMs>,
+}
+
+/// `GET /devices/{id}/series`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DeviceSeries {
+    /// For each path in the bodies, such as `motor.rpm`: times in Unix milliseconds with their values, the oldest first.
+    pub series: BTreeMap<String, Vec<(u64, f64)>>,
+    /// The end of the page with the earlier values.
     pub before: Option<UnixMs>,
 }
 

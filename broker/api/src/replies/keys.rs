@@ -25,6 +25,11 @@ pub struct KeyList {
 pub struct KeyStatus {
     pub name: String,
     pub created: Option<UnixMs>,
+    /// For an authority: the end of its certificate.
+    pub expires: Option<UnixMs>,
+    /// For `hub-ca`: the file `ca.pem`, which clients must trust.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificates: Option<String>,
     /// The key before the renewal, while it is valid.
     #[serde(deserialize_with = "Option::deserialize")]
     pub old: Option<OldKey>,

@@ -6,14 +6,18 @@
 #![allow(missing_docs, reason = "a comment that only repeats the name does not help")]
 
 pub mod backups;
+pub mod changes;
 pub mod cluster;
 pub mod diagnostics;
+pub mod event_logs;
+pub mod fleet;
 pub mod identities;
 pub mod inspection;
 pub mod keys;
 pub mod management;
 pub mod provisioning;
 pub mod status;
+pub mod storage;
 
 use ironhub_domain::ids::NodeId;
 use serde::de::DeserializeOwned;

@@ -6,6 +6,7 @@ use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};
 
 use super::MissingNode;
+use super::changes::HubChange;
 use super::cluster::{ClusterStatus, NodeDetails, NodeState};
 
 /// `GET /health/ready` of the admin listener.
@@ -32,6 +33,8 @@ pub struct HubStatus {
     pub monitoring: Monitoring,
     pub devices: Option<DeviceCounts>,
     pub destinations: Option<Vec<DestinationStatus>>,
+    /// The last changes of the hub itself, the newest first.
+    pub changes: Vec<HubChange>,
     pub has_messages: bool,
     pub indexed_tags: Vec<String>,
 }
@@ -43,8 +46,6 @@ pub struct Monitoring {
     pub problems: Vec<Problem>,
     pub figures: Traffic,
     pub cluster: ClusterStatus<NodeDetails>,
-    /// Newest first.
-    pub changes: Vec<HubChange>,
     /// Newest first.
     pub events: Vec<NodeEvent>,
     pub missing_nodes: Vec<MissingNode>,
@@ -75,20 +76,6 @@ pub struct DeviceCounts {
     pub disabled: u64,
 }
 
-/// A change by an administrator.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct HubChange {
-    pub time: UnixMs,
-    pub operation: String,
-    /// The ids in the path of the request.
-    pub ids: String,
-    pub policy: String,
-    /// The name of a person who has signed in with OpenID Connect.
-    pub person: Option<String>,
-    /// The id of that person at the provider.
-    pub subject: Option<String>,
-}
-
 /// A node has got another state.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeEvent {
@@ -106,11 +93,14 @@ pub struct DestinationStatus {
     pub kind: String,
     pub consumer_group: Option<String>,
     pub readers: u32,
-    /// The figures cover only this number of partitions, which were read since the start of a node.
+    /// The number of partitions that the consumer group has read.
     pub partitions: usize,
     pub waiting: u64,
     pub delay_seconds: f64,
     pub last_active_time: Option<UnixMs>,
+    /// Whether the lag of the consumer group is a problem.
+    #[serde(default)]
+    pub is_behind: bool,
     /// Absent for an event log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub health: Option<HealthReport>,
@@ -135,7 +125,44 @@ pub struct HealthReport {
     pub dropped: u64,
     /// Each node counts from its own start. This is the latest one.
     pub counting_since: Option<UnixMs>,
+    #[serde(default)]
+    pub is_paused: bool,
+    /// Only the health of a single endpoint has it, because it needs all permissions.
+    pub last_response: Option<WebhookResponse>,
+    pub next_attempt_time: Option<UnixMs>,
+    pub oldest_message_time: Option<UnixMs>,
+    /// When the first waiting message is dropped or becomes a dead letter, if no attempt succeeds. An estimate.
+    pub give_up_time: Option<UnixMs>,
+    /// The dead letters in the webhook's log for them that were not sent again. `None` if that log also gets other events.
+    pub waiting_dead_letters: Option<u64>,
     pub missing_nodes: Vec<MissingNode>,
+}
+
+/// The response of a webhook.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WebhookResponse {
+    pub time: UnixMs,
+    pub status: u16,
+    /// The start of the body, without the secrets of the endpoint.
+    pub body: String,
+}
+
+/// `POST /routing/endpoints/{name}/test`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct EndpointTest {
+    /// `None` if the test has succeeded.
+    pub error: Option<String>,
+    pub response: Option<WebhookResponse>,
+    pub seconds: f64,
+}
+
+/// `POST /routing/endpoints/{name}/redeliver`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Redelivery {
+    /// The dead letters that now wait for their webhook again.
+    pub count: u64,
+    /// Set if more remain: the parameter `before` of the next request.
+    pub before: Option<UnixMs>,
 }
 
 /// Whether deliveries to an endpoint succeed.

@@ -1,7 +1,7 @@
 //! Requests about the live sessions of devices and modules.
 
 use ironhub_domain::device_log::Client;
-use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 
 use crate::Place;
@@ -15,8 +15,10 @@ pub struct ConnectionView {
     pub client: Option<Client>,
     /// The time of the login.
     pub since: UnixMs,
+    /// The node to which the client is connected. Version 0.1 does not say.
+    pub node: Option<NodeId>,
 }
-message!(ConnectionView { 1 identity, 2 client, 3 since });
+message!(ConnectionView { 1 identity, 2 client, 3 since, 4 node });
 
 /// A part of the connections of a partition.
 #[derive(Clone, Debug, Default)]

@@ -7,8 +7,31 @@ use ironhub_domain::registry::{IfMatch, PolicyKey};
 use ironhub_domain::routing::Routing;
 
 use crate::Place;
+use crate::replies::Json;
+use crate::replies::changes::{ChangeKind, ChangePage, HubChange};
+
+/// Selects a page of the list of changes.
+#[derive(Clone, Debug, Default)]
+pub struct ChangeSearch {
+    /// `None` for all kinds.
+    pub kind: Option<ChangeKind>,
+    /// Only changes whose sentence, ids or author contain this text, in any letter case.
+    pub text: String,
+    /// The continuation of the previous page; empty for the first one.
+    pub after: String,
+    /// At least 1.
+    pub max: usize,
+}
+
+message!(ChangeSearch { 1 kind, 2 text, 3 after, 4 max });
 
 request! {
+    /// Adds a change to the list, unless it has one with this id. Since version 0.2.
+    280 StoreChange { 1 id: String, 2 change: Json<HubChange> } -> (), Repeatable at |_| Place::Hub;
+
+    /// Returns a page of the list of changes. Since version 0.2.
+    281 ListChanges { 1 search: ChangeSearch } -> Json<ChangePage>, Read at |_| Place::Hub;
+
     /// Creates or updates a shared access policy. Returns it, and whether it is new.
     40 PutPolicy {
         /// Empty keys keep their value, and are generated for a new policy.

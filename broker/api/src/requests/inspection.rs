@@ -22,9 +22,26 @@ pub struct Search {
     pub before: Option<UnixMs>,
     /// The search ends when it has found this many.
     pub max: usize,
+    /// Only those in this event log.
+    pub stream: Option<Stream>,
+    /// Only those with this text in their body, their device id or a property, in any letter case of ASCII.
+    pub text: Option<String>,
+    /// Only the dead letters of this endpoint.
+    pub dead_letters_of: Option<String>,
+    /// Only telemetry with numbers in its body. The previews have these instead of their content.
+    pub wants_numbers: bool,
 }
 
-message!(Search { 1 device, 2 message_id, 3 before, 4 max });
+message!(Search {
+    1 device, 2 message_id, 3 before, 4 max, 5 stream, 6 text, 7 dead_letters_of, 8 wants_numbers
+});
+
+impl Search {
+    /// Whether it has a condition that version 0.1 lacks. Only messages in the logs can meet these.
+    pub fn needs_logs(&self) -> bool {
+        self.stream.is_some() || self.text.is_some() || self.wants_numbers
+    }
+}
 
 /// The result of a [`Search`].
 #[derive(Clone, Debug, Default)]
@@ -38,7 +55,7 @@ pub struct SearchResult {
 message!(SearchResult { 1 messages, 2 complete_from });
 
 /// How far a node has passed on the events of one log in one partition.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Position {
     /// The event log.
     pub stream: Stream,
@@ -58,11 +75,27 @@ pub struct Position {
     pub readers: u32,
     /// When a reader has last started or passed on an event.
     pub last_active: UnixMs,
+    /// The name and the address of the receiver that started last.
+    pub receiver: Option<String>,
 }
 
 message!(Position {
-    1 stream, 2 group, 3 partition, 4 first, 5 next, 6 waiting, 7 oldest, 8 readers, 9 last_active
+    1 stream, 2 group, 3 partition, 4 first, 5 next, 6 waiting, 7 oldest, 8 readers, 9 last_active,
+    10 receiver
 });
+
+/// The document with the positions of one consumer group in one event log.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct StoredPositions {
+    /// The number of the log, a slash, and the group in lower case.
+    pub id: String,
+    /// One for each partition that the group has read, without receivers and waiting events.
+    pub positions: Vec<Position>,
+    /// When somebody declared that the group does not read this log. Earlier positions do not count.
+    pub forgotten: Option<UnixMs>,
+}
+
+message!(StoredPositions { 1 id, 2 positions, 3 forgotten });
 
 /// The end of a delivery to a webhook or storage endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,10 +149,27 @@ request! {
         Read at |request| Place::Device(&request.device);
 
     /// Returns the positions of the receivers and deliveries of a node, in one partition or in all.
-    179 GetPositions { 1 node: NodeId, 2 partition: Option<PartitionId> } -> Vec<Position>,
+    179 GetPositions {
+        1 node: NodeId,
+        2 partition: Option<PartitionId>,
+        /// Omits `waiting` and `oldest`, which need a read of the disk.
+        3 is_brief: bool,
+    } -> Vec<Position>,
         Repeatable at |request| Place::Node(request.node);
 
     /// Returns what a node remembers about the deliveries of a message.
     180 GetReceipts { 1 node: NodeId, 2 key: MessageKey } -> Vec<Receipt>,
         Repeatable at |request| Place::Node(request.node);
+
+    /// Deletes the positions of a consumer group in an event log, so that it has no lag until it reads again.
+    181 ForgetPositions { 1 stream: Stream, 2 group: String } -> (), Change at |_| Place::Hub;
+
+    /// Ends the pauses of a node's failing deliveries to an endpoint.
+    182 RetryEndpoint { 1 node: NodeId, 2 endpoint: String } -> (),
+        Repeatable at |request| Place::Node(request.node);
+
+    /// Returns dead letters of a log to their webhooks, for about a second. Replies with their number, and whether this was the last
+    /// one from before `before`.
+    183 Redeliver { 1 partition: PartitionId, 2 stream: Stream, 3 before: UnixMs } -> (u64, bool),
+        Change at |request| Place::Partition(request.partition);
 }

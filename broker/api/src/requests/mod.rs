@@ -5,6 +5,7 @@ pub mod configurations;
 pub mod connections;
 pub mod device;
 pub mod edge;
+pub mod fleet;
 pub mod hub;
 pub mod inspection;
 pub mod jobs;

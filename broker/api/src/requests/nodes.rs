@@ -7,6 +7,8 @@ use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
 use ironhub_domain::time::UnixMs;
 
 use crate::Place;
+use crate::replies::Json;
+use crate::replies::status::WebhookResponse;
 
 /// A state of the facts of the hub: policies, certificate authorities, settings, routes, configurations, consumer groups
 /// and keys.
@@ -43,11 +45,21 @@ pub struct EndpointHealth {
     pub since: UnixMs,
     /// The first failed attempt after the last time at which no partition failed.
     pub failing_since: Option<UnixMs>,
+    /// The last response of a webhook.
+    pub response: Option<Json<WebhookResponse>>,
+    /// For the failing partitions: the time of the next attempt, and of the last one if their number is limited.
+    pub attempts: BTreeMap<PartitionId, (UnixMs, Option<UnixMs>)>,
+    /// The time of the oldest waiting message.
+    pub oldest: Option<UnixMs>,
+    /// When the hub gives up on that message because of its age.
+    pub expiry: Option<UnixMs>,
+    /// Dead letters that were not sent again, if their log has no other events.
+    pub dead_letters: Option<u64>,
 }
 
 message!(EndpointHealth {
     1 delivered, 2 retried, 3 dead_lettered, 4 dropped, 5 succeeded, 6 failed, 7 backlog, 8 failing,
-    9 since, 10 failing_since
+    9 since, 10 failing_since, 11 response, 12 attempts, 13 oldest, 14 expiry, 15 dead_letters
 });
 
 /// The use of old and new keys by the clients of a node, during a renewal.

@@ -8,7 +8,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::{JobId, JobStatistics};
 use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::partition::{EventLog, Stream};
-use ironhub_domain::query::PartialGroups;
+use ironhub_domain::query::{PartialGroups, SortedPage, SortedRows};
 use ironhub_domain::time::UnixMs;
 
 use crate::Place;
@@ -56,9 +56,13 @@ pub enum ScanOutput {
     Groups,
     /// The number of rows.
     Count,
+    /// The first rows of a query in an order. Since version 0.2.
+    Sorted(SortedPage),
 }
 
-choice!(ScanOutput { 1 Rows(..limits), 2 Identities(max), 3 Groups, 4 Count });
+choice!(ScanOutput { 1 Rows(..limits), 2 Identities(max), 3 Groups, 4 Count, 5 Sorted(..page) });
+message!(SortedPage { 1 column, 2 is_descending, 3 start, 4 rows_max });
+message!(SortedRows { 1 rows, 2 end, 3 bytes });
 
 /// The result of a part of a scan. The fields that do not belong to its [`ScanOutput`] are empty.
 #[derive(Clone, Debug, Default)]
@@ -81,10 +85,13 @@ pub struct ScanReply {
     pub groups: Json<PartialGroups>,
     /// For [`ScanOutput::Count`].
     pub count: u64,
+    /// For [`ScanOutput::Sorted`].
+    pub sorted: Option<SortedRows>,
 }
 
 message!(ScanReply {
-    1 next, 2 is_full, 3 read, 4 rows, 5 json_bytes, 6 memory_bytes, 7 identities, 8 groups, 9 count
+    1 next, 2 is_full, 3 read, 4 rows, 5 json_bytes, 6 memory_bytes, 7 identities, 8 groups, 9 count,
+    10 sorted
 });
 
 /// Some children of an edge device.

@@ -1,6 +1,7 @@
 //! Requests of services about the identity registry (service-protocols.md 2.3 to 2.5).
 
 use ironhub_domain::ids::{DeviceId, ModuleId};
+use ironhub_domain::query::{SortedPage, SortedRows};
 use ironhub_domain::registry::scope::parent;
 use ironhub_domain::registry::{
     DeviceRequest, IfMatch, ImportItem, ItemFault, ModuleRequest, PutMode, RegenerateRequest,
@@ -67,6 +68,9 @@ request! {
         /// The token of the previous page.
         4 continuation: Option<String>,
     } -> QueryPage, Read at |_| Place::Hub;
+
+    /// Like [`RunQuery`], but sorts the rows. Since version 0.2.
+    14 RunSortedQuery { 1 policy: String, 2 text: String, 3 page: SortedPage } -> SortedRows, Read at |_| Place::Hub;
 
     /// Counts the devices of the hub.
     12 CountRegistry {} -> RegistryCounts, Read at |_| Place::Hub;

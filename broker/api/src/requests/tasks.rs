@@ -4,7 +4,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::configuration::ConfigurationItem;
 use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob};
-use ironhub_domain::job::{Job, JobEvent, JobId, JobStatistics, JobType, TwinJob};
+use ironhub_domain::job::{DeviceChange, Job, JobEvent, JobId, JobStatistics, JobType, TwinJob};
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::partition::{DeviceJobUpdate, JobRowsAction};
 use ironhub_domain::registry::RegistryOperation;
@@ -13,6 +13,10 @@ use crate::Place;
 use crate::views::{Cursor, RegistryEntries};
 
 request! {
+    /// Disables, enables or deletes a target of a job, and stores the result. Since version 0.2.
+    103 ChangeDeviceOfJob { 1 job: JobId, 2 identity: IdentityId, 3 change: DeviceChange } -> (),
+    Change at |request| Place::Device(&request.identity.device);
+
     /// Returns all jobs as they are stored, without their progress.
     90 ReadJobs {} -> Vec<Job>, Read at |_| Place::Hub;
 

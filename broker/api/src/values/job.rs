@@ -5,20 +5,23 @@ use ironhub_domain::job::transfer::{
     ContainerUri, TransferDirection, TransferEvent, TransferJob, TransferRequest,
 };
 use ironhub_domain::job::{
-    DeviceJob, DeviceJobError, DeviceJobStatus, Job, JobAction, JobEvent, JobId, JobRequest,
-    JobStatistics, JobStatus, JobType, TwinJob,
+    DeviceChange, DeviceJob, DeviceJobError, DeviceJobStatus, Job, JobAction, JobEvent, JobId,
+    JobRequest, JobStatistics, JobStatus, JobType, TwinJob,
 };
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::partition::{DeviceJobUpdate, JobRowsAction};
 use ironhub_domain::time::UnixMs;
 
-names!(JobType { 1 UpdateTwin, 2 DeviceMethod, 3 Export, 4 Import });
+names!(JobType {
+    1 UpdateTwin, 2 DeviceMethod, 3 Export, 4 Import, 5 DisableDevices, 6 EnableDevices, 7 DeleteDevices
+});
 names!(JobStatus {
     1 Enqueued, 2 Scheduled, 3 Queued, 4 Running, 5 Completed, 6 Failed, 7 Cancelled
 });
 names!(DeviceJobStatus { 1 Pending, 2 Scheduled, 3 Running, 4 Completed, 5 Failed, 6 Canceled });
 message!(TwinJob { 1 update, 2 etag });
-choice!(JobAction { 1 UpdateTwin(twin), 2 DeviceMethod(call) });
+choice!(JobAction { 1 UpdateTwin(twin), 2 DeviceMethod(call), 3 ChangeDevice(change) });
+choice!(DeviceChange { 1 Disable { 1 reason }, 2 Enable, 3 Delete });
 message!(JobStatistics { 1 devices, 2 failed, 3 succeeded, 4 running, 5 pending });
 message!(JobRequest { 1 id, 2 action, 3 query_condition, 4 start, 5 max_execution });
 message!(Job {
@@ -75,24 +78,29 @@ through!(
     |((job, identity), row)| Ok(row.with_key(job, identity))
 );
 
-/// A [`DeviceJobUpdate`]. A start has neither field.
+/// A [`DeviceJobUpdate`]. A start has no field.
+#[derive(Default)]
 struct JobResult {
     answer: Option<MethodAnswer>,
     failure: Option<DeviceJobError>,
+    is_complete: bool,
 }
-message!(JobResult { 1 answer, 2 failure });
+// It is inlined, and the command has its own field in the place of number 3.
+message!(JobResult { 1 answer, 2 failure, 4 is_complete });
 through!(
     message DeviceJobUpdate,
     JobResult,
     |update| match update.clone() {
-        DeviceJobUpdate::Start => JobResult { answer: None, failure: None },
-        DeviceJobUpdate::Finish(Ok(answer)) => JobResult { answer: Some(answer), failure: None },
-        DeviceJobUpdate::Finish(Err(error)) => JobResult { answer: None, failure: Some(error) },
+        DeviceJobUpdate::Start => JobResult::default(),
+        DeviceJobUpdate::Finish(Ok(answer)) => JobResult { answer: Some(answer), ..JobResult::default() },
+        DeviceJobUpdate::Finish(Err(error)) => JobResult { failure: Some(error), ..JobResult::default() },
+        DeviceJobUpdate::Complete => JobResult { is_complete: true, ..JobResult::default() },
     },
-    |JobResult { answer, failure }| {
-        let result = failure.map(Err).or(answer.map(Ok));
-        Ok(result.map_or(DeviceJobUpdate::Start, DeviceJobUpdate::Finish))
-    }
+    |JobResult { answer, failure, is_complete }| Ok(match failure.map(Err).or(answer.map(Ok)) {
+        Some(result) => DeviceJobUpdate::Finish(result),
+        None if is_complete => DeviceJobUpdate::Complete,
+        None => DeviceJobUpdate::Start,
+    })
 );
 names!(JobRowsAction { 1 Cancel, 2 Expire, 3 Resume, 4 Delete });
 

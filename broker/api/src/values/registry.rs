@@ -1,6 +1,7 @@
 //! Identities of devices and modules, and the requests that change them.
 
 use ironhub_domain::auth::SymmetricKeys;
+use ironhub_domain::device::trouble::{Trouble, TroubleKind};
 use ironhub_domain::device::{
     Authentication, DeviceIdentity, DeviceStatus, GroupTag, ModuleIdentity, Presence, Thumbprints,
 };
@@ -29,7 +30,11 @@ message!(DeviceIdentity {
 message!(ModuleIdentity {
     1 device, 2 id, 3 generation, 4 etag, 5 authentication, 6 managed_by, 7 created
 });
-message!(Presence { 1 connected, 2 connection_updated, 3 last_activity, 4 sequence, 5 model_id, 6 login_received });
+message!(Presence {
+    1 connected, 2 connection_updated, 3 last_activity, 4 sequence, 5 model_id, 6 login_received, 7 trouble
+});
+names!(TroubleKind { 1 Refused, 2 Failing });
+message!(Trouble { 1 kind, 2 cause, 3 since, 4 last, 5 address });
 
 // In the commands, `Fresh` takes the four numbers after those of a request. The next field of `DeviceRequest` is
 // therefore 13, and that of `ModuleRequest` 9.

@@ -69,22 +69,25 @@ const STAYS: &str = "$stays";
 struct StoredAssignment {
     status: AssignmentStatus,
     owned: Vec<String>,
+    replaced: Vec<(String, serde_json::Value)>,
 }
 names!(AssignmentStatus { 0 Targeted, 1 Applied });
 // Field 1 is the id of the configuration.
-message!(StoredAssignment { 2 status, 3 owned });
+message!(StoredAssignment { 2 status, 3 owned, 4 replaced });
 through!(
     message Assignment,
     StoredAssignment,
     |assignment| {
         let paths = assignment.owned.iter().map(|path| path.as_str());
         let owned = paths.chain(assignment.stays.then_some(STAYS)).map(str::to_owned).collect();
-        StoredAssignment { status: assignment.status, owned }
+        let replaced = assignment.replaced.iter().map(|(path, value)| (path.to_string(), value.clone()));
+        StoredAssignment { status: assignment.status, owned, replaced: replaced.collect() }
     },
-    |StoredAssignment { status, mut owned }| {
+    |StoredAssignment { status, mut owned, replaced }| {
         let stays = owned.pop_if(|last| last == STAYS).is_some();
         let owned = owned.iter().map(|path| parse_path(path)).collect::<Result<_, _>>()?;
-        Ok(Assignment { status, owned, stays })
+        let replaced = replaced.into_iter().map(|(path, value)| Ok((parse_path(&path)?, value)));
+        Ok(Assignment { status, owned, stays, replaced: replaced.collect::<Result<_, Malformed>>()? })
     }
 );
 
@@ -97,7 +100,11 @@ mod tests {
     fn deployments_that_stay_are_stored_as_a_property_that_no_twin_has() {
         for (owned, stays) in [(&["b.c"][..], false), (&["b.c", STAYS], true), (&[STAYS], true)] {
             let owned = owned.iter().map(|path| (*path).to_owned()).collect();
-            let stored = encode(&StoredAssignment { status: AssignmentStatus::Applied, owned });
+            let stored = encode(&StoredAssignment {
+                status: AssignmentStatus::Applied,
+                owned,
+                replaced: Default::default(),
+            });
             let assignment: Assignment = decode(stored.clone().into()).unwrap();
             assert_eq!(assignment.stays, stays);
             assert!(assignment.owned.iter().all(|path| path.as_str() == "b.c"));

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ironhub_client::{RestClient, Target};
+use ironhub_domain::configuration::rollout::RolloutPlan;
 use ironhub_domain::configuration::{
     ConfigurationId, ConfigurationRequest, ConfigurationTarget, ConfigurationView, Content,
     TargetCondition, TargetSource,
@@ -44,12 +45,14 @@ struct Rollout {
     content: Option<Content>,
     condition: String,
     priority: u32,
+    plan: Option<RolloutPlan>,
 }
 
 impl Rollout {
     fn of(configuration: &ConfigurationView) -> Self {
-        let ConfigurationView { content, target_condition, priority, .. } = configuration.clone();
-        Self { content: Some(content), condition: target_condition, priority }
+        let ConfigurationView { content, target_condition, priority, plan, .. } =
+            configuration.clone();
+        Self { content: Some(content), condition: target_condition, priority, plan }
     }
 
     fn twins(&self) -> Twins {
@@ -77,10 +80,10 @@ pub(crate) async fn put(
     let request = ConfigurationId::new(id)
         .and_then(|id| ConfigurationRequest::parse(id, body.to_string().as_bytes()));
     // The hub explains invalid requests.
-    let Ok(ConfigurationRequest { content, target_condition, priority, .. }) = request else {
+    let Ok(ConfigurationRequest { content, target_condition, priority, plan, .. }) = request else {
         return Ok(None);
     };
-    let after = Rollout { content: Some(content), condition: target_condition, priority };
+    let after = Rollout { content: Some(content), condition: target_condition, priority, plan };
     change(rest, existing, &after).await
 }
 
@@ -121,8 +124,10 @@ async fn change(
         }
     }
     if !sentences.is_empty() {
-        sentences
-            .push("Earlier values do not return, unless another configuration sets them.".into());
+        sentences.push(match before.plan {
+            Some(_) => "They get the values back that they had before this rollout.".into(),
+            None => "Earlier values do not return, unless another rollout sets them.".into(),
+        });
     }
     if leaving > 0 && is_base_deployment(before) {
         let gateways = count(leaving, old.noun);
@@ -137,6 +142,11 @@ async fn change(
         sentences.push(format!("This can replace the modules of {twins}."));
     } else if written > 0 && !new_names.is_empty() {
         sentences.push(format!("This sets {} on {twins}.", name(&new_names)));
+        if let (None, Some([first, _, ..])) =
+            (existing, after.plan.as_ref().map(|plan| &plan.stages[..]))
+        {
+            sentences.push(format!("It begins with {first} % of them."));
+        }
     }
     Ok(join(sentences))
 }

@@ -5,6 +5,7 @@ use ironhub_api::replies::identities::Device;
 use ironhub_domain::limits::DEVICE_LIST_MAX;
 
 use super::change::gateway;
+use super::search::SearchArgs;
 use super::{is_edge, parent};
 use crate::CommandError;
 use crate::connection::ConnectionArgs;
@@ -22,7 +23,14 @@ List the IoT Edge gateways, and the children of one:
   ironhub device list --edge
   ironhub device list --parent gw1
 
-For other conditions, use `ironhub query`.";
+List the devices that cannot log in, and those that have sent nothing for a day:
+  ironhub device list --refused
+  ironhub device list --silent 1d --sort lastActivityTime
+
+Export some columns:
+  ironhub device list --where \"tags.site = 'oslo'\" --columns tags.floor,properties.reported.firmware --csv > oslo.csv
+
+`ironhub query` runs any query.";
 
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
@@ -30,12 +38,14 @@ pub struct ListArgs {
     #[arg(long, alias = "top", value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub limit: Option<u32>,
     /// Only IoT Edge devices
-    #[arg(long)]
+    #[arg(long, conflicts_with = "SearchArgs")]
     pub edge: bool,
     /// Only the children of this IoT Edge device
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", conflicts_with = "SearchArgs")]
     pub parent: Option<String>,
-    /// Print a JSON array, with all keys
+    #[command(flatten)]
+    pub search: Option<SearchArgs>,
+    /// Print a JSON array, with all keys unless it is a search
     #[arg(long)]
     pub json: bool,
     #[command(flatten)]
@@ -49,6 +59,9 @@ const LISTING: Listing<Device> = Listing {
 };
 
 pub(super) async fn list(args: &ListArgs) -> Result<(), CommandError> {
+    if let Some(search) = &args.search {
+        return search.run(args).await;
+    }
     let rest = args.connection.rest()?;
     let scope = match &args.parent {
         Some(id) => Some(gateway(&rest, id).await?.details.device_scope),

@@ -5,15 +5,17 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
+use ironhub_api::replies::event_logs::UNTRACKED;
 use ironhub_client::amqp::{Client, Delivery, Event, refusal};
 use ironhub_client::sas::TOKEN_TIME;
 use ironhub_client::{EventHubConnectionString, ServiceConnectionString, tls};
 use ironhub_domain::ids::PartitionId;
 use ironhub_wire::amqp::client::{attach, attach_at, put_token};
 use ironhub_wire::amqp::message::MessageBuilder;
-use ironhub_wire::amqp::{Attach, Message, Role, Text, Value};
+use ironhub_wire::amqp::{Attach, Map, Message, Role, Text, Value};
 use tokio::time::{Instant, sleep_until};
 
+use super::DEFAULT_GROUP;
 use super::position::StartAt;
 use super::show::ReceivedEvent;
 use crate::CommandError;
@@ -44,7 +46,8 @@ pub(crate) struct Consumer {
     /// Events that [`Consumer::next`] has not returned yet.
     ready: VecDeque<ReceivedEvent>,
     renew: Instant,
-    group: String,
+    /// Without one, it reads as [`DEFAULT_GROUP`], but neither hides nor causes a lag of this group.
+    group: Option<String>,
     /// The next request for the number of partitions, if it reads all of them.
     discover: Option<Instant>,
 }
@@ -56,7 +59,7 @@ impl Consumer {
         hub: &HubConnection,
         endpoint: Option<&str>,
         partition: Option<PartitionId>,
-        group: &str,
+        group: Option<&str>,
         from: StartAt,
     ) -> Result<Self, CommandError> {
         let mut consumer = Self::connect(hub, endpoint, group).await?;
@@ -82,7 +85,7 @@ impl Consumer {
     async fn connect(
         hub: &HubConnection,
         endpoint: Option<&str>,
-        group: &str,
+        group: Option<&str>,
     ) -> Result<Self, CommandError> {
         hub.rest().check_hub_id().await?;
         let stream = Box::new(tls::connect(&hub.amqps, &hub.trust, &[]).await?);
@@ -98,7 +101,7 @@ impl Consumer {
             partitions: HashMap::new(),
             ready: VecDeque::new(),
             renew: Instant::now(),
-            group: group.to_owned(),
+            group: group.map(str::to_owned),
             discover: None,
         };
         consumer.attach_pair("$cbs", CBS).await?;
@@ -151,9 +154,12 @@ impl Consumer {
             self.client.begin(channel).await?;
         }
         self.partitions.insert((channel, handle), partition);
-        let (entity, group) = (&self.account.entity_path, &self.group);
+        let (entity, group) =
+            (&self.account.entity_path, self.group.as_deref().unwrap_or(DEFAULT_GROUP));
         let address = format!("{entity}/ConsumerGroups/{group}/Partitions/{partition}");
-        self.attach(channel, attach_at(handle, &address, selector)).await
+        let properties =
+            self.group.is_none().then(|| Map::default().with(UNTRACKED, Value::Bool(true)));
+        self.attach(channel, Attach { properties, ..attach_at(handle, &address, selector) }).await
     }
 
     /// Returns the next event. Keeps the connection open and renews the token while it waits.

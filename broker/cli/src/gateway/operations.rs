@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::program::{Program, Response};
 use crate::CommandError;
 use crate::connection::HubConnection;
-use crate::events::{Consumer, DEFAULT_GROUP, StartAt};
+use crate::events::{Consumer, StartAt};
 
 /// Time limit for an effect at the other end.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -70,7 +70,7 @@ impl<'a> Check<'a> {
         key: &str,
         command: &[String],
     ) -> Result<Results, CommandError> {
-        let events = Consumer::open(hub, None, None, DEFAULT_GROUP, StartAt::Latest).await?;
+        let events = Consumer::open(hub, None, None, None, StartAt::Latest).await?;
         let program = Program::start(command)?;
         let mut check = Self { rest: hub.rest(), id, program, events, results: Vec::new() };
         check.logins(key).await;

@@ -1,4 +1,4 @@
-//! `ironhub job create twin|method`.
+//! `ironhub job create twin|method|disable|enable|delete`, and `ironhub job retry`.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use clap::builder::{NonEmptyStringValueParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{print, wait};
+use super::{JobIdArgs, print, wait};
 use crate::condition_argument::parse_condition;
 use crate::confirmation::{Confirmation, configurations};
 use crate::connection::{ConnectionArgs, HubConnection};
@@ -20,7 +20,10 @@ Update the twins of selected devices:
   ironhub job create twin --id lights --where 'tags.floor = 1' --desired '{\"light\":\"on\"}'
 
 Call a direct method on two devices:
-  ironhub job create method reboot --where \"deviceId IN ['dev1', 'dev2']\"";
+  ironhub job create method reboot --where \"deviceId IN ['dev1', 'dev2']\"
+
+Disable the devices of a site:
+  ironhub job create disable --where \"tags.site = 'oslo'\" --reason closed --wait";
 
 /// Types of jobs.
 #[derive(Clone, Debug, Subcommand)]
@@ -31,6 +34,18 @@ pub enum CreateCommand {
     /// Call a direct method on many devices
     #[command(after_help = METHOD_EXAMPLES)]
     Method(MethodArgs),
+    /// Disconnect many devices, and refuse them until they are enabled
+    Disable {
+        /// Reason that is stored with each device
+        #[arg(long, value_name = "TEXT")]
+        reason: Option<String>,
+        #[command(flatten)]
+        options: JobOptions,
+    },
+    /// Let many disabled devices connect again
+    Enable(JobOptions),
+    /// Delete many devices with all their data
+    Delete(JobOptions),
 }
 
 const TWIN_EXAMPLES: &str = "\
@@ -58,7 +73,7 @@ pub struct JobOptions {
     /// Target devices: the WHERE clause of a query on devices, or * for all
     #[arg(long = "where", value_name = "CONDITION", required = true, value_parser = NonEmptyStringValueParser::new().try_map(|text| parse_condition(&text)))]
     pub condition: String,
-    /// Job id [default: `twin` or the method name, and the current time]
+    /// Job id [default: the type or the method name, and the current time]
     #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
     pub id: Option<String>,
     /// Start time in ISO 8601 format [default: now]
@@ -121,12 +136,26 @@ pub(super) async fn run(command: &CreateCommand) -> Result<(), CommandError> {
             (args.job.clone().unwrap_or_else(|| id_of("twin")), twin(args), &args.options)
         }
         CreateCommand::Method(args) => (id_of(&args.name), method(args), &args.options),
+        CreateCommand::Disable { reason, options } => (
+            id_of("disable"),
+            job("disableDevices", "statusReason", json!(reason), options),
+            options,
+        ),
+        CreateCommand::Enable(options) => {
+            (id_of("enable"), job("enableDevices", "statusReason", Value::Null, options), options)
+        }
+        CreateCommand::Delete(options) => {
+            (id_of("delete"), job("deleteDevices", "statusReason", Value::Null, options), options)
+        }
     };
     let id = options.id.clone().unwrap_or(id);
     let hub = HubConnection::find(&options.connection)?;
     let action = match command {
         CreateCommand::Twin(_) => "updates the twins of".into(),
         CreateCommand::Method(args) => format!("calls {} on", args.name),
+        CreateCommand::Disable { .. } => "disables".into(),
+        CreateCommand::Enable(_) => "enables".into(),
+        CreateCommand::Delete(_) => "deletes the keys, twins and queued messages of".into(),
     };
     options
         .confirmation
@@ -139,6 +168,23 @@ pub(super) async fn run(command: &CreateCommand) -> Result<(), CommandError> {
     print(&job, options.json)?;
     hint(&format!("\nShow the progress: ironhub job wait {id}"));
     Ok(())
+}
+
+pub(super) async fn retry(args: &JobIdArgs) -> Result<(), CommandError> {
+    let hub = HubConnection::find(&args.connection)?;
+    let earlier = hub.rest().job(&args.id).await?;
+    if earlier.statistics.failed == 0 {
+        return Err(CommandError::Refused(format!("job {} has no failed devices", args.id)));
+    }
+    let mut job = json!(earlier.action);
+    job["type"] = json!(earlier.kind);
+    job["maxExecutionTimeInSeconds"] = earlier.max_execution_time_in_seconds.into();
+    job["queryCondition"] =
+        format!("FROM devices.jobs WHERE jobId = \"{}\" AND status = 'failed'", earlier.job_id)
+            .into();
+    let id = id_of(&format!("retry-{}", args.id));
+    hub.rest().create_job(&id, &job).await?;
+    wait(&hub, &id, args.json).await
 }
 
 /// Creates a job id from a method name. Job ids allow only letters, digits and `-`.
@@ -193,6 +239,7 @@ mod tests {
             Ok(CreateCommand::Method(args)) => {
                 assert_eq!(Ok(method(&args)), expected, "{line}");
             }
+            Ok(_) => panic!("{line}"),
             Err(error) => {
                 let part = expected.expect_err(line);
                 assert!(error.to_string().contains(part), "{line}: {error}");

@@ -35,6 +35,8 @@ pub struct Assignment {
     pub owned: Vec<DesiredPath>,
     /// Whether these properties stay when the configuration ends, until another base deployment replaces them.
     pub stays: bool,
+    /// For a configuration with a plan: the values that the twin had before, or null for none.
+    pub replaced: BTreeMap<DesiredPath, Value>,
 }
 
 /// The state of all configurations on a twin.
@@ -66,7 +68,10 @@ impl Assignments {
     pub fn keep_and_target(&self, wanted: &Self) -> Self {
         let new = wanted.0.keys().map(|id| {
             let status = AssignmentStatus::Targeted;
-            (id.clone(), Assignment { status, owned: Vec::new(), stays: false })
+            (
+                id.clone(),
+                Assignment { status, owned: Vec::new(), stays: false, replaced: BTreeMap::new() },
+            )
         });
         let mut kept: BTreeMap<_, _> = new.collect();
         kept.extend(self.0.clone());

@@ -228,7 +228,10 @@ pub struct PreparedConfiguration {
     pub(super) priority: u32,
     pub(super) created: UnixMs,
     pub(super) for_modules: bool,
-    own: Settings,
+    pub(super) restores: bool,
+    /// Whether the rollout is paused or halted.
+    pub(super) is_stopped: bool,
+    pub(super) own: Settings,
     modules: BTreeMap<ModuleId, Settings>,
 }
 
@@ -238,11 +241,12 @@ impl PreparedConfiguration {
         priority: u32,
         created: UnixMs,
         content: &Content,
+        restores: bool,
     ) -> Self {
         // The content was checked when the configuration was stored.
         let (own, modules) = content.settings().unwrap_or_default();
         let for_modules = matches!(content, Content::Module(_));
-        Self { id, priority, created, for_modules, own, modules }
+        Self { id, priority, created, for_modules, restores, is_stopped: false, own, modules }
     }
 
     pub fn id(&self) -> &ConfigurationId {
@@ -268,6 +272,8 @@ impl PreparedConfiguration {
             priority: self.priority,
             created: self.created,
             settings,
+            restores: self.restores,
+            is_stopped: self.is_stopped,
             is_deployment: settings.is_base && !self.modules.is_empty(),
             needs_deployment: is_runtime && !settings.is_base && !self.modules.is_empty(),
         })

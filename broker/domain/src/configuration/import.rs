@@ -1,13 +1,16 @@
 //! Configurations in import and export files: one JSON object on each line (service-protocols.md 2.10). The format is
 //! that of the REST API. Imported lines can also contain an `importMode`.
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::metrics::MetricResults;
 use crate::configuration::record::Configuration;
 use crate::configuration::request::ConfigurationRequest;
-use crate::error::{HubError, refuse, truncate};
+use crate::configuration::rollout::{ALL_POSITIONS, RolloutProgress, RolloutState};
+use crate::configuration::target::ConfigurationTarget;
+use crate::error::{HubError, invalid, refuse, truncate};
 use crate::json::ValueFields;
 use crate::limits::{CONFIGURATION_ID_CHARS_MAX, CONFIGURATION_JSON_BYTES_MAX};
 use crate::registry::import::fault::LoggedError;
@@ -21,6 +24,16 @@ pub struct ConfigurationItem {
     pub request: ConfigurationRequest,
     /// The condition for the ETag of an existing configuration.
     pub precondition: IfMatch,
+    /// The state in which a new rollout continues. Since version 0.2.
+    pub progress: Option<RolloutProgress>,
+}
+
+/// The member `rollout` of a line.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct ExportedRollout {
+    target_condition: String,
+    progress: RolloutProgress,
 }
 
 /// A line that could not be imported.
@@ -47,7 +60,17 @@ impl ConfigurationItem {
     fn read(id: &str, fields: &ValueFields<'_>, json: &[u8]) -> Result<Self, HubError> {
         let id = ConfigurationId::new(id)?;
         let precondition = read_precondition(fields)?;
-        Ok(Self { request: ConfigurationRequest::parse(id, json)?, precondition })
+        let mut request = ConfigurationRequest::parse(id, json)?;
+        let Some(rollout) = fields.value("rollout") else {
+            return Ok(Self { request, precondition, progress: None });
+        };
+        let rollout = ExportedRollout::deserialize(rollout)
+            .map_err(|error| invalid(format!("rollout: {error}")))?;
+        if request.target_condition.is_empty() {
+            ConfigurationTarget::of(&rollout.target_condition, &request.content)?;
+            request.target_condition = rollout.target_condition;
+        }
+        Ok(Self { request, precondition, progress: Some(rollout.progress) })
     }
 
     /// Whether the configuration already equals the line, except for ETags.
@@ -92,8 +115,21 @@ impl ConfigurationFault {
 }
 
 impl Configuration {
-    /// A line of an export, without line break and without metric results.
+    /// A line of an export, without line break and without metric results. A rollout that holds devices back has its targets only in the member
+    /// `rollout`, because a hub that does not know stages would update them all.
     pub fn line(&self) -> String {
-        self.json(&MetricResults::default()).to_string()
+        let mut line = self.json(&MetricResults::default());
+        if let Some(progress) = self.progress {
+            line["rollout"] = json!(ExportedRollout {
+                target_condition: self.target_condition.clone(),
+                progress
+            });
+            let is_active =
+                matches!(progress.state, RolloutState::Running | RolloutState::Completed);
+            if !is_active || progress.threshold < ALL_POSITIONS {
+                line["targetCondition"] = "".into();
+            }
+        }
+        line.to_string()
     }
 }

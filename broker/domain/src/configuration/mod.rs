@@ -14,10 +14,13 @@ pub mod path;
 pub mod record;
 pub mod request;
 pub mod resolve;
+mod restore;
+pub mod rollout;
 pub mod target;
 pub mod test_queries;
 #[cfg(test)]
 mod tests;
+pub mod tracker;
 pub mod view;
 
 pub use assigned::{Assignment, AssignmentStatus, Assignments};

@@ -34,6 +34,11 @@ impl DesiredPath {
         self.0.strip_prefix(other.as_str()).is_some_and(|rest| rest.starts_with('.'))
     }
 
+    /// Whether a change at one of the paths changes the value at the other one.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        self == other || self.is_below(other) || other.is_below(self)
+    }
+
     /// The path of a member.
     pub(super) fn member(&self, name: &str) -> Self {
         Self(format!("{}.{name}", self.0))

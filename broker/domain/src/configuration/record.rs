@@ -9,6 +9,7 @@ use crate::auth::symmetric_keys::BASE64;
 use crate::configuration::content::{Content, PreparedConfiguration};
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::request::ConfigurationRequest;
+use crate::configuration::rollout::{RolloutPlan, RolloutProgress, RolloutState};
 use crate::configuration::target::{ConfigurationTarget, TargetCondition, TargetSource};
 use crate::limits::CONFIGURATIONS_MAX;
 use crate::registry::IfMatch;
@@ -33,6 +34,10 @@ pub struct Configuration {
     pub updated: UnixMs,
     /// The ETag is derived from this number. Increases with every change.
     pub etag_counter: u64,
+    /// Since version 0.2, like `progress`.
+    pub plan: Option<RolloutPlan>,
+    /// See [`Self::progress`]. It does not affect the ETag.
+    pub progress: Option<RolloutProgress>,
 }
 
 impl Configuration {
@@ -52,6 +57,7 @@ impl Configuration {
             target_condition: self.target_condition.clone(),
             priority: self.priority,
             metrics: self.metrics.clone(),
+            plan: self.plan.clone(),
         }
     }
 
@@ -68,7 +74,15 @@ impl Configuration {
 
     /// Parses the content for use on many twins.
     pub fn prepare(&self) -> PreparedConfiguration {
-        PreparedConfiguration::new(self.id.clone(), self.priority, self.created, &self.content)
+        let mut prepared = PreparedConfiguration::new(
+            self.id.clone(),
+            self.priority,
+            self.created,
+            &self.content,
+            self.plan.is_some(),
+        );
+        prepared.is_stopped = self.progress().state.is_stopped();
+        prepared
     }
 }
 
@@ -81,6 +95,17 @@ pub struct StoredConfiguration {
     pub configuration: Option<Configuration>,
     /// Whether all twins were checked since the last change or the deletion.
     pub rolled_out: bool,
+}
+
+impl StoredConfiguration {
+    /// Whether twins may still have the values of a configuration that was deleted or rolled back.
+    pub fn is_being_removed(&self) -> bool {
+        !self.rolled_out
+            && self
+                .configuration
+                .as_ref()
+                .is_none_or(|rollout| rollout.progress().state == RolloutState::RolledBack)
+    }
 }
 
 /// Creates a configuration, or replaces it if the request has If-Match. Azure IoT Hub does not allow changing the
@@ -115,8 +140,11 @@ pub fn put(
         target_condition,
         priority,
         metrics,
+        plan,
     } = request;
-    Ok(Configuration {
+    let progress = existing
+        .map_or(plan.as_ref().map(|_| RolloutProgress::new(now)), |existing| existing.progress);
+    let configuration = Configuration {
         id,
         schema_version,
         labels,
@@ -127,7 +155,12 @@ pub fn put(
         created,
         updated: now,
         etag_counter,
-    })
+        // Azure's SDKs do not send the plan back.
+        plan: plan.or_else(|| existing?.plan.clone()),
+        progress,
+    };
+    configuration.check_plan(existing)?;
+    Ok(configuration)
 }
 
 /// Checks whether a configuration can be deleted. The next [`resolve`](super::resolve()) removes its settings from the

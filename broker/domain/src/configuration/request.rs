@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::configuration::content::{CONTENT_KINDS, Content, has_settings};
 use crate::configuration::id::ConfigurationId;
+use crate::configuration::rollout::RolloutPlan;
 use crate::configuration::target::ConfigurationTarget;
-use crate::error::{HubError, check_chars, refuse};
+use crate::error::{HubError, check_chars, invalid, refuse};
 use crate::json::{self, ValueFields};
 use crate::limits::{
     CONFIGURATION_JSON_BYTES_MAX, CONFIGURATION_LABEL_CHARS_MAX, CONFIGURATION_LABELS_MAX,
@@ -31,6 +33,8 @@ pub struct ConfigurationRequest {
     pub priority: u32,
     /// `metrics.queries`
     pub metrics: BTreeMap<String, String>,
+    /// Without one, an existing configuration keeps its plan.
+    pub plan: Option<RolloutPlan>,
 }
 
 impl ConfigurationRequest {
@@ -38,13 +42,22 @@ impl ConfigurationRequest {
     /// `metrics.results`, times, `etag`). The caller must check the syntax of conditions and queries.
     pub fn parse(id: ConfigurationId, body: &[u8]) -> Result<Self, HubError> {
         let mut object = read(body, CONFIGURATION_JSON_BYTES_MAX)?;
-        ValueFields::new(&object).check_spelling(&["content", "targetCondition", "priority"])?;
+        ValueFields::new(&object).check_spelling(&[
+            "content",
+            "targetCondition",
+            "priority",
+            "plan",
+        ])?;
         json::normalize_names(&mut object, &["content"]);
         let content = object.remove("content");
         let body = ValueFields::new(&object);
         if let Some(name) = CONTENT_KINDS.iter().find(|name| has_settings(body.value(name))) {
             return refuse(format!("{name} must be a member of content"));
         }
+        if body.has("stages") {
+            return refuse("stages must be a member of plan");
+        }
+        let plan = body.value("plan").map(RolloutPlan::deserialize).transpose();
         if let Some(body_id) = body.text("id")?
             && body_id != id.as_str()
         {
@@ -68,6 +81,7 @@ impl ConfigurationRequest {
             target_condition,
             priority: read_priority(&body)?,
             metrics: read_queries(&body.child("metrics")?, "queries")?,
+            plan: plan.map_err(|error| invalid(format!("plan: {error}")))?,
         })
     }
 }

@@ -21,6 +21,7 @@ use crate::configuration::assigned::{Assignment, AssignmentStatus, Assignments};
 use crate::configuration::content::Settings;
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::path::DesiredPath;
+use crate::configuration::restore::{find_trusted, note_replaced, put_back};
 use crate::time::UnixMs;
 use crate::twin::Object;
 use crate::twin::merge::{difference, merge};
@@ -38,6 +39,10 @@ pub struct ApplicableConfiguration<'a> {
     pub is_deployment: bool,
     /// Whether this is a layered deployment for the runtime of an IoT Edge device, which needs a base deployment.
     pub needs_deployment: bool,
+    /// Whether the twin gets its earlier values back when the configuration ends.
+    pub restores: bool,
+    /// Whether the rollout is paused or halted.
+    pub is_stopped: bool,
 }
 
 /// The change of a twin.
@@ -70,6 +75,7 @@ pub fn resolve(
     // The last deployment of a gateway has ended. Layers could have replaced some of its values, so they stay, too.
     let has_ended = base.is_none()
         && (lacks_deployment || assigned.0.values().any(|assignment| assignment.stays));
+    let trusted = find_trusted(contenders, assigned, desired);
     let mut wanted = Assignments::default();
     for contender in contenders {
         let owned = winners.iter().filter(|(_, (owner, _))| *owner == contender.id);
@@ -83,14 +89,17 @@ pub fn resolve(
         let status =
             if is_applied { AssignmentStatus::Applied } else { AssignmentStatus::Targeted };
         let stays = is_deployed || has_ended;
-        wanted.0.insert(contender.id.clone(), Assignment { status, owned, stays });
+        let replaced = note_replaced(contender, &owned, assigned, &trusted);
+        wanted.0.insert(contender.id.clone(), Assignment { status, owned, stays, replaced });
     }
     let patch = match deployment {
         Some(id) if assigned.status(id.as_str()) != Some(AssignmentStatus::Applied) => {
             build_replacement(&winners, desired)
         }
         _ if has_ended => build_patch(&winners, &Assignments::default(), desired),
-        _ => build_patch(&winners, assigned, desired),
+        _ => put_back(build_patch(&winners, assigned, desired), assigned, desired, |path| {
+            !has_conflict(path, &winners)
+        }),
     };
     let is_changed = !patch.is_empty() || wanted != *assigned;
     is_changed.then_some(ConfigurationUpdate { patch, assigned: wanted })

@@ -4,7 +4,9 @@ pub mod fence;
 pub mod identity;
 pub mod module;
 pub mod presence;
+pub mod rate_limit;
 pub mod session;
+pub mod trouble;
 
 pub use fence::SessionTable;
 pub use identity::{Authentication, DeviceIdentity, DeviceStatus, GroupTag, Thumbprints};

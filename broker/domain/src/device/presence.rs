@@ -1,5 +1,6 @@
 //! The connection state of devices and modules (service-protocols.md 2.4, 4.10).
 
+use super::trouble::Trouble;
 use crate::time::{HubTime, UnixMs};
 
 /// The connection state of a device or module. It is stored when a session starts or ends, and occasionally while the
@@ -19,6 +20,8 @@ pub struct Presence {
     pub model_id: Option<String>,
     /// The time at which the node of the live session received its login.
     pub login_received: Option<HubTime>,
+    /// Only the commands for troubles set it. An update of the presence can end it.
+    pub trouble: Option<Box<Trouble>>,
 }
 
 /// Whether a login was received before that of the live session. Its client has then given it up, and has connected again.

@@ -120,8 +120,10 @@ causes! {
         "Reuse connections, or raise the limit (docs/reference/limits.md).";
     LimitExceeded "limit_exceeded": "over a limit",
         "Stay within the limit (docs/reference/limits.md).";
-    Throttled "throttled": "throttled: the hub is busy, or short of memory or disk space",
-        "Retry later. If this lasts, check the load, memory and disk of the hub.";
+    RateLimited "rate_limited": "the device sends more than its limit",
+        "Let the device send less, or raise `limits.device_messages_per_minute` or `limits.device_bytes_per_minute`.";
+    Throttled "throttled": "throttled: the hub is busy, or short of memory or disk space, or the device is over its limit",
+        "Retry later. If this lasts, check the load, memory and disk of the hub, and run `ironhub device senders`.";
     DiskFull "disk_full": "the disk of the hub is full",
         "Free disk space, or shorten the retention of events (docs/features/storage.md).";
     HubUnavailable "hub_unavailable": "the hub cannot serve the device at the moment",
@@ -129,6 +131,10 @@ causes! {
 }
 
 impl Cause {
+    pub fn from_label(label: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|cause| cause.label() == label)
+    }
+
     /// Whether somebody has to change something.
     pub fn is_problem(self) -> bool {
         self.fix().is_some()

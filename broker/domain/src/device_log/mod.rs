@@ -12,7 +12,9 @@ mod tests;
 mod text;
 
 use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::device::trouble::Trouble;
 use crate::ids::{DeviceId, IdentityId};
 use crate::time::UnixMs;
 use pool::Pool;
@@ -38,6 +40,9 @@ const PER_ADDRESS_MAX: usize = 200;
 const WARNING_PERIOD_MS: u64 = 60_000;
 /// Maximum number of warnings in a period, both for registered devices and for all other clients.
 const WARNINGS_MAX: u32 = 20;
+
+/// Maximum number of troubles that wait to be stored. Further ones are stored when they occur again.
+const TROUBLES_MAX: usize = 10_000;
 
 /// The kind of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,6 +222,7 @@ pub struct DeviceLog {
     device_warnings: WarningLimit,
     stranger_warnings: WarningLimit,
     sequence: u64,
+    troubles: BTreeMap<IdentityId, Trouble>,
 }
 
 impl Default for DeviceLog {
@@ -229,6 +235,7 @@ impl Default for DeviceLog {
             device_warnings: WarningLimit::default(),
             stranger_warnings: WarningLimit::default(),
             sequence: 0,
+            troubles: BTreeMap::new(),
         }
     }
 }
@@ -252,7 +259,35 @@ impl DeviceLog {
             (false, _) if self.claims.contains(&device) => &mut self.claims,
             (false, _) => &mut self.routine,
         };
-        self.device_warnings.admit(pool.add(device, entry)?, now)
+        let entry = pool.add(device, entry)?;
+        if self.troubles.len() < TROUBLES_MAX
+            && let Some(trouble) = Trouble::of_entry(entry, standing)
+        {
+            self.troubles.extend(entry.report.identity.clone().map(|identity| (identity, trouble)));
+        }
+        self.device_warnings.admit(entry, now)
+    }
+
+    /// Returns the newest trouble of each identity since the last call.
+    pub fn take_troubles(&mut self) -> BTreeMap<IdentityId, Trouble> {
+        std::mem::take(&mut self.troubles)
+    }
+
+    /// The clients without a registered device that had a problem since this time: the label of the cause, and the id that the client
+    /// has claimed, or else its address.
+    pub fn list_strangers(&self, since: UnixMs) -> BTreeSet<(String, String)> {
+        let entries = self
+            .strangers
+            .iter()
+            .filter(|entry| entry.last >= since && entry.report.cause.is_problem());
+        let named = entries.filter_map(|Entry { report, .. }| {
+            let name = report
+                .device()
+                .map(ToString::to_string)
+                .or_else(|| Some(report.address()?.to_string()))?;
+            Some((report.cause.label().into(), name))
+        });
+        named.collect()
     }
 
     /// Returns the newest `max` entries of a selection, oldest first.

@@ -1,5 +1,6 @@
 //! Device-to-cloud messages and events.
 
+mod content;
 pub mod hub_event;
 mod key;
 pub mod message;

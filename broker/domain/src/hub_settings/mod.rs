@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::console::OidcSettings;
+use crate::device::rate_limit::Volume;
 use crate::limits::{
     METHOD_PAYLOAD_BYTES_MAX, METHOD_PAYLOAD_BYTES_MAX_CLASSIC, PARTITIONS_DEFAULT, TwinLimits,
 };
@@ -37,6 +38,8 @@ pub struct HubSettings {
     pub events_retention_hours: u64,
     /// `events.retention_bytes`: maximum size of the events in each partition; `None` is unlimited.
     pub events_retention_bytes: Option<u64>,
+    /// `events.max_lag_seconds`: a consumer group is behind if its oldest unread event is older.
+    pub events_lag_seconds_max: u64,
     /// `query.indexed_tags`: the paths of indexed tags, sorted.
     pub indexed_tags: Vec<String>,
     /// `mqtt.sas_grace_seconds`: time until an MQTT session with an expired token is closed (device-protocols.md 1.6).
@@ -56,6 +59,8 @@ pub struct HubSettings {
     pub notify_at_reconnect: bool,
     /// `limits.profile`: the size limits of twins and direct methods.
     pub limits_profile: LimitsProfile,
+    /// `limits.device_messages_per_minute` and `limits.device_bytes_per_minute`: the telemetry that each device may send.
+    pub device_rate: Volume,
     /// `upload.sas_seconds`: validity of an upload URL.
     pub upload_sas_seconds: u64,
     /// `upload.device_quota_bytes`: quota of each device in the hub's own storage. 0 is unlimited, `None` a tenth of the
@@ -86,6 +91,7 @@ impl Default for HubSettings {
             partitions: PARTITIONS_DEFAULT,
             events_retention_hours: 24,
             events_retention_bytes: None,
+            events_lag_seconds_max: 120,
             indexed_tags: Vec::new(),
             mqtt_sas_grace_seconds: 600,
             amqp_sas_grace_seconds: 600,
@@ -95,6 +101,7 @@ impl Default for HubSettings {
             file_notifications: NoticeSettings::FILE_UPLOAD,
             notify_at_reconnect: true,
             limits_profile: LimitsProfile::Default,
+            device_rate: Volume::default(),
             upload_sas_seconds: 3600,
             upload_device_quota_bytes: None,
             upload_retention_hours: None,
@@ -185,6 +192,11 @@ impl HubSettings {
             (from != to).then_some(Difference { setting, from, to })
         };
         SETTINGS.iter().filter_map(compare).collect()
+    }
+
+    /// The retention time of events, in milliseconds.
+    pub fn events_retention_ms(&self) -> u64 {
+        self.events_retention_hours.saturating_mul(3_600_000)
     }
 
     /// Size limits of twin sections.

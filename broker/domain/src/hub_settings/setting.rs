@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::rule::{DEFAULT, Rule};
 use super::{HubSettings, SETTINGS, value_text};
 use crate::duration::Unit;
+use crate::version::ClusterVersion;
 
 /// Maximum length of a key or value in an error text, in characters.
 const ECHO_CHARS_MAX: usize = 100;
@@ -49,6 +50,8 @@ pub struct Setting {
     pub rule: Rule,
     /// Whether the value is fixed when the hub is created.
     pub is_fixed: bool,
+    /// A hub with an earlier version refuses to change it, because some nodes would ignore it.
+    pub since: ClusterVersion,
     pub(super) get: fn(&HubSettings) -> Value,
     pub(super) set: fn(&mut HubSettings, Value) -> serde_json::Result<()>,
 }

@@ -8,6 +8,7 @@ use super::HubSettings;
 use super::rule::Rule;
 use super::setting::Setting;
 use crate::limits::{C2D_TTL_MS_MAX, PARTITIONS_MAX};
+use crate::version::ClusterVersion;
 
 /// Valid retention times of events in hours: up to a week.
 const RETENTION_HOURS: RangeInclusive<u64> = 1..=7 * 24;
@@ -28,6 +29,7 @@ macro_rules! setting {
             purpose: $purpose,
             rule: $rule,
             is_fixed: false,
+            since: ClusterVersion::new(0, 1),
             get: |settings: &HubSettings| json!(settings.$($field).+),
             set: |settings: &mut HubSettings, value| {
                 settings.$($field).+ = from_value(value)?;
@@ -64,6 +66,15 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Number(0..=u64::MAX),
         "maximum size of the events in each partition, in bytes"
     ),
+    Setting {
+        since: ClusterVersion::V0_2,
+        ..setting!(
+            "events.max_lag_seconds",
+            events_lag_seconds_max,
+            Rule::Number(1..=*RETENTION_HOURS.end() * 3600),
+            "lag of a consumer group above which the hub reports a problem, in seconds"
+        )
+    },
     setting!(
         "mqtt.sas_grace_seconds",
         mqtt_sas_grace_seconds,
@@ -198,6 +209,24 @@ pub const SETTINGS: &[Setting] = &[
         Rule::OneOf(&["default", "classic"]),
         "size limits of twins and direct methods"
     ),
+    Setting {
+        since: ClusterVersion::V0_2,
+        ..setting!(
+            "limits.device_messages_per_minute",
+            device_rate.messages,
+            Rule::Number(0..=1_000_000_000),
+            "maximum number of messages that each device may send per minute; 0 is unlimited"
+        )
+    },
+    Setting {
+        since: ClusterVersion::V0_2,
+        ..setting!(
+            "limits.device_bytes_per_minute",
+            device_rate.bytes,
+            Rule::Number(0..=1_000_000_000_000),
+            "maximum size of the messages that each device may send per minute, in bytes; 0 is unlimited"
+        )
+    },
     setting!(
         "fault_injection",
         fault_injection,

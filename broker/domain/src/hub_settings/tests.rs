@@ -71,7 +71,7 @@ fn changes_have_the_structure_of_the_configuration_file() {
     assert_eq!(updated.indexed_tags, ["a.b", "floor"]);
     assert_eq!(
         updated.to_json()["events"],
-        json!({"retention_hours": 48, "retention_bytes": null})
+        json!({"retention_hours": 48, "retention_bytes": null, "max_lag_seconds": 120})
     );
     assert_eq!(updated.with_changes(&updated.to_json()).unwrap(), updated);
 }

@@ -128,7 +128,12 @@ impl DeviceJob {
                 let error = DeviceJobError::with_code("OutcomeUnknown", lost);
                 self.end_as(DeviceJobStatus::Failed, Some(error), now);
             }
-            JobType::UpdateTwin | JobType::Export | JobType::Import => {
+            JobType::UpdateTwin
+            | JobType::Export
+            | JobType::Import
+            | JobType::DisableDevices
+            | JobType::EnableDevices
+            | JobType::DeleteDevices => {
                 self.status = DeviceJobStatus::Pending;
                 self.updated = now;
             }

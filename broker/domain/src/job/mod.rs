@@ -26,7 +26,7 @@ pub mod view;
 pub use admit::{admit, expired_jobs, jobs_to_start};
 pub use device::{DeviceJob, DeviceJobError};
 pub use id::JobId;
-pub use record::{Job, JobAction, JobStatistics, TwinJob};
+pub use record::{DeviceChange, Job, JobAction, JobStatistics, TwinJob};
 pub use request::JobRequest;
 pub use status::{DeviceJobStatus, JobStatus, JobType};
 pub use transitions::JobEvent;

@@ -32,6 +32,16 @@ pub enum JobAction {
     UpdateTwin(TwinJob),
     /// `scheduleDeviceMethod`
     DeviceMethod(MethodCall),
+    /// Since version 0.2.
+    ChangeDevice(DeviceChange),
+}
+
+/// The change of the registry that a job makes for each device.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DeviceChange {
+    Disable { reason: Option<String> },
+    Enable,
+    Delete,
 }
 
 impl JobAction {
@@ -39,6 +49,9 @@ impl JobAction {
         match self {
             Self::UpdateTwin(_) => JobType::UpdateTwin,
             Self::DeviceMethod(_) => JobType::DeviceMethod,
+            Self::ChangeDevice(DeviceChange::Disable { .. }) => JobType::DisableDevices,
+            Self::ChangeDevice(DeviceChange::Enable) => JobType::EnableDevices,
+            Self::ChangeDevice(DeviceChange::Delete) => JobType::DeleteDevices,
         }
     }
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use crate::error::{HubError, check_chars, check_size, invalid, refuse};
 use crate::job::id::JobId;
-use crate::job::record::{JobAction, TwinJob};
+use crate::job::record::{DeviceChange, JobAction, TwinJob};
 use crate::job::status::JobType;
 use crate::json::TextFields;
 use crate::limits::{
     JOB_EXECUTION_SECONDS, JOB_EXECUTION_SECONDS_DEFAULT, JOB_JSON_BYTES_MAX, QUERY_CHARS_MAX,
+    STATUS_REASON_CHARS_MAX,
 };
 use crate::method::MethodCall;
 use crate::time::{NEVER_ISO8601, UnixMs};
@@ -58,9 +59,13 @@ impl JobRequest {
         }
         let query_condition = members.text("queryCondition")?.unwrap_or_default();
         check_chars("queryCondition", &query_condition, QUERY_CHARS_MAX)?;
+        let action = read_action(&members, payload_bytes_max)?;
+        if matches!(action, JobAction::ChangeDevice(_)) && query_condition.trim().is_empty() {
+            return refuse("queryCondition is required; use * for all devices");
+        }
         Ok(Self {
             id,
-            action: read_action(&members, payload_bytes_max)?,
+            action,
             query_condition,
             start: read_start(&members)?,
             max_execution: read_max_execution(&members)?,
@@ -85,6 +90,17 @@ fn read_action(members: &TextFields, payload_bytes_max: usize) -> Result<JobActi
                 },
             )
         }
+        Some(JobType::DisableDevices) => {
+            let reason = members.nonempty_text("statusReason")?;
+            check_chars(
+                "statusReason",
+                reason.as_deref().unwrap_or_default(),
+                STATUS_REASON_CHARS_MAX,
+            )?;
+            Ok(JobAction::ChangeDevice(DeviceChange::Disable { reason }))
+        }
+        Some(JobType::EnableDevices) => Ok(JobAction::ChangeDevice(DeviceChange::Enable)),
+        Some(JobType::DeleteDevices) => Ok(JobAction::ChangeDevice(DeviceChange::Delete)),
         Some(JobType::Export | JobType::Import) => {
             refuse(format!("create jobs of type {kind:?} with POST /jobs/create"))
         }

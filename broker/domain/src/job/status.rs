@@ -13,6 +13,10 @@ pub enum JobType {
     Export,
     /// `import`
     Import,
+    /// Azure IoT Hub does not have this type and the following ones.
+    DisableDevices,
+    EnableDevices,
+    DeleteDevices,
 }
 
 impl JobType {
@@ -23,7 +27,20 @@ impl JobType {
             Self::DeviceMethod => "scheduleDeviceMethod",
             Self::Export => "export",
             Self::Import => "import",
+            Self::DisableDevices => "disableDevices",
+            Self::EnableDevices => "enableDevices",
+            Self::DeleteDevices => "deleteDevices",
         }
+    }
+
+    /// Whether Azure's SDKs know it. Some of them cannot parse a list that contains another type.
+    pub const fn is_standard(self) -> bool {
+        matches!(self, Self::UpdateTwin | Self::DeviceMethod | Self::Export | Self::Import)
+    }
+
+    /// The value in a row of `devices.jobs`.
+    pub const fn in_row(self) -> &'static str {
+        if self.is_standard() { self.as_str() } else { "unknown" }
     }
 
     /// Parses a type, ignoring letter case. Some pages of Azure's documentation call `scheduleUpdateTwin`
@@ -32,9 +49,17 @@ impl JobType {
         if text.eq_ignore_ascii_case("scheduleTwinUpdate") {
             return Some(Self::UpdateTwin);
         }
-        [Self::UpdateTwin, Self::DeviceMethod, Self::Export, Self::Import]
-            .into_iter()
-            .find(|word| text.eq_ignore_ascii_case(word.as_str()))
+        [
+            Self::UpdateTwin,
+            Self::DeviceMethod,
+            Self::Export,
+            Self::Import,
+            Self::DisableDevices,
+            Self::EnableDevices,
+            Self::DeleteDevices,
+        ]
+        .into_iter()
+        .find(|word| text.eq_ignore_ascii_case(word.as_str()))
     }
 }
 

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::job::device::DeviceJob;
-use crate::job::record::{Job, JobAction, JobStatistics, TwinJob};
+use crate::job::record::{DeviceChange, Job, JobAction, JobStatistics, TwinJob};
 use crate::job::status::{JobStatus, JobType};
 use crate::time::UnixMs;
 use crate::twin::{Object, SectionChange};
@@ -38,6 +38,8 @@ pub struct JobView {
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum ActionView {
     UpdateTwin(Value),
+    /// For a job that changes the registry.
+    StatusReason(Option<String>),
     CloudToDeviceMethod {
         method_name: String,
         response_timeout_in_seconds: u64,
@@ -86,6 +88,10 @@ impl Job {
             query_condition: self.query_condition.clone(),
             action: match &self.action {
                 JobAction::UpdateTwin(job) => ActionView::UpdateTwin(twin_json(job)),
+                JobAction::ChangeDevice(DeviceChange::Disable { reason }) => {
+                    ActionView::StatusReason(reason.clone())
+                }
+                JobAction::ChangeDevice(_) => ActionView::StatusReason(None),
                 JobAction::DeviceMethod(call) => ActionView::CloudToDeviceMethod {
                     method_name: call.name.clone(),
                     response_timeout_in_seconds: call.response_timeout.as_secs(),
@@ -112,7 +118,7 @@ impl DeviceJob {
         view.insert("deviceId".into(), self.identity.device.as_str().into());
         put(&mut view, "moduleId", self.identity.module.as_ref().map(|module| module.as_str()));
         view.insert("jobId".into(), self.job.as_str().into());
-        view.insert("jobType".into(), self.job_type.as_str().into());
+        view.insert("jobType".into(), self.job_type.in_row().into());
         view.insert("status".into(), self.status.as_str().into());
         put(&mut view, "startTimeUtc", self.start.map(UnixMs::iso8601));
         put(&mut view, "endTimeUtc", self.end.map(UnixMs::iso8601));

@@ -224,15 +224,28 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .after(30),
-    check("LoginsRefused", "`ironhub device log` shows the clients and the causes.", |window| {
-        let accepted = window.increases_by("ironhub_connects_total", "protocol");
-        each(
-            window.increases_by("ironhub_connects_refused_total", "protocol"),
-            |protocol, count| {
-                let share = count / (count + accepted.get(protocol).unwrap_or(&0.0));
-                (count >= 10.0 && share > 0.2)
-                    .then(|| format!("{:.0} % of the logins over {protocol} fail", share * 100.0))
-            },
+    check("LoginsRefused", "`ironhub device troubles` counts them by cause.", |window| {
+        let count = window.now.sum("ironhub_devices_refused");
+        let percent = window.now.sum("ironhub_devices_refused_ratio") * 100.0;
+        when(
+            count >= 5.0 && percent > 10.0,
+            format!("{count} devices cannot log in, {percent:.0} % of those that try"),
+        )
+    }),
+    check(
+        "RolloutHalted",
+        "Look at its failed devices. Then roll it back, or resume it.",
+        |window| {
+            each(window.now.sums_by("ironhub_rollout_halted", "rollout"), |id, is_halted| {
+                (is_halted > 0.0)
+                    .then(|| format!("The rollout `{id}` has halted: too many devices have failed"))
+            })
+        },
+    ),
+    check("DevicesRateLimited", "`ironhub device senders` lists them.", |window| {
+        when(
+            window.increase("ironhub_d2c_rate_limited_total") > 0.0,
+            "Devices send more than their limit".into(),
         )
     }),
     check("TelemetryRefused", "`ironhub device log` shows the devices and the causes.", |window| {

@@ -99,6 +99,8 @@ pub struct Resources {
     /// The mean time of a synced write in the last minute, if there was one.
     pub write_seconds: Option<f64>,
     pub start_time: UnixMs,
+    /// The end of the node's first server certificate to expire.
+    pub certificate_expiry_time: Option<UnixMs>,
 }
 
 /// The recent metrics of one node, and its problems.
@@ -171,12 +173,17 @@ impl Monitor {
     pub fn resources(&self) -> Resources {
         let now = &self.latest;
         let window = Window { before: self.earlier.front().unwrap_or(now), now };
+        let expiries = now.sums_by("ironhub_tls_certificate_expiry_timestamp_seconds", "key");
         Resources {
             disk_free_bytes: now.sum("ironhub_disk_free_bytes") as u64,
             disk_bytes: now.sum("ironhub_disk_size_bytes") as u64,
             memory_bytes: now.sum("process_resident_memory_bytes") as u64,
             write_seconds: window.write_seconds(),
             start_time: UnixMs(now.sum("process_start_time_seconds") as u64 * 1000),
+            certificate_expiry_time: expiries
+                .into_values()
+                .map(|end| UnixMs(end as u64 * 1000))
+                .min(),
         }
     }
 

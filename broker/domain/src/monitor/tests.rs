@@ -35,7 +35,9 @@ const CAUSES: &[(&str, &str)] = &[
     ("FilesMissing", "ironhub_files_missing 1"),
     ("FilesDamaged", "ironhub_files_damaged_total N"),
     ("ConnectionsRefused", "ironhub_connections_refused_total{reason=\"full\"} N"),
-    ("LoginsRefused", "ironhub_connects_refused_total{protocol=\"mqtt\",error=\"x\"} N"),
+    ("LoginsRefused", "ironhub_devices_refused 5\nironhub_devices_refused_ratio 0.11"),
+    ("DevicesRateLimited", "ironhub_d2c_rate_limited_total N"),
+    ("RolloutHalted", "ironhub_rollout_halted{rollout=\"fw\"} 1"),
     ("TelemetryRefused", "ironhub_d2c_refused_total{error=\"busy\"} N"),
     ("MessagesDropped", "ironhub_routing_dropped_total{endpoint=\"alerts\"} N"),
     ("ProvisioningFailing", "ironhub_provisioning_requests_total{result=\"no_hub\"} N"),
@@ -47,6 +49,8 @@ const OTHER_ALERTS: &[(&str, &str)] = &[
     ("Restarts", "the events of the nodes show each start"),
     ("LeadersUnbalanced", "the page of the cluster shows the leaders"),
     ("EndpointFailing", "the status takes it from the health of the endpoint, with its error"),
+    ("EndpointPaused", "the status takes it from the health of the endpoint, with its backlog"),
+    ("ConsumerBehind", "the status takes it from the lag, with the next expiry"),
 ];
 
 fn observe(monitor: &mut Monitor, metrics: &str, seconds: std::ops::Range<u64>) {

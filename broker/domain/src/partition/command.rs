@@ -3,6 +3,7 @@
 use crate::auth::{Authority, Policy, PolicySet};
 use crate::blob::{self, BlobCommand};
 use crate::c2d::{DeliveryPolicy, Holder, LockToken, Settlement};
+use crate::device::trouble::Trouble;
 use crate::device::{Presence, StoredSession};
 use crate::document::{Document, DocumentKind};
 use crate::ids::{DeviceId, IdentityId, ModuleId};
@@ -82,6 +83,13 @@ pub enum Command {
     UpdatePresence {
         identity: IdentityId,
         presence: Presence,
+    },
+    /// Stores the troubles of devices and modules. Since version 0.2.
+    NoteTroubles(Vec<(IdentityId, Trouble)>),
+    /// Ends those troubles of these identities that have expired. Since version 0.2.
+    ExpireTroubles {
+        identities: Vec<IdentityId>,
+        now: UnixMs,
     },
     /// Sets the indexed tags, for example `location.building`. If they have changed, the partition builds the index
     /// again.
@@ -223,7 +231,11 @@ fn dispatch<R: Records>(command: Command, records: &mut R) -> ApplyResult<R> {
             documents::delete(kind, &id, &precondition, records)
         }
         Command::UpdatePresence { identity, presence } => {
-            presence::update(&identity, &presence, records)
+            presence::update(&identity, presence, records)
+        }
+        Command::NoteTroubles(troubles) => presence::note_troubles(troubles, records),
+        Command::ExpireTroubles { identities, now } => {
+            presence::expire_troubles(&identities, now, records)
         }
         Command::SetIndexedTags(paths) => indexes::set_indexed_tags(&paths, records),
         Command::PutConsumerGroup(group) => hub::put_consumer_group(group, records),

@@ -30,12 +30,14 @@ pub enum JobCommand {
     },
 }
 
-/// A change of the row of a job that calls a direct method.
+/// A change of the row of a job that calls a direct method, or changes the registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DeviceJobUpdate {
     Start,
     /// The call ended with this result.
     Finish(Result<MethodAnswer, DeviceJobError>),
+    /// The registry was changed. Since version 0.2.
+    Complete,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,6 +15,11 @@ use crate::time::UnixMs;
 pub struct KeyHash(u64);
 
 impl KeyHash {
+    /// A number that is spread evenly.
+    pub fn high_bits(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
     /// FNV-1a with 64 bits, and the finalizer of SplitMix64 so that short keys spread evenly. It must never change, because stored
     /// records are found through it.
     pub fn of(key: impl AsRef<[u8]>) -> Self {

@@ -18,7 +18,7 @@ impl Row for DeviceJob {
             ("deviceId", []) => Some(Datum::text(self.identity.device.as_str())),
             ("moduleId", []) => self.identity.module.as_ref().map(|id| Datum::text(id.as_str())),
             ("jobId", []) => Some(Datum::text(self.job.as_str())),
-            ("jobType", []) => Some(Datum::text(self.job_type.as_str())),
+            ("jobType", []) => Some(Datum::text(self.job_type.in_row())),
             ("status", []) => Some(Datum::text(self.status.as_str())),
             ("startTimeUtc", []) => self.start.map(time_datum),
             ("endTimeUtc", []) => self.end.map(time_datum),

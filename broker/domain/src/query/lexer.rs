@@ -71,7 +71,10 @@ impl<'a> Lexer<'a> {
     fn kind(&mut self, adjacent: bool) -> Result<Kind, QueryError> {
         let Some(first) = self.rest().chars().next() else { return Ok(Kind::End) };
         let is_member = matches!(self.tokens.last(), Some(Token { kind: Kind::Symbol("."), .. }));
-        if self.rest().starts_with("[[") && (is_member || (adjacent && self.follows_name())) {
+        let is_alias = matches!(self.tokens.last(), Some(Token { kind: Kind::Name(name), .. }) if name.eq_ignore_ascii_case("as"));
+        if self.rest().starts_with("[[")
+            && (is_member || is_alias || (adjacent && self.follows_name()))
+        {
             return self.bracketed_name();
         }
         match first {

@@ -18,6 +18,7 @@ mod lexer;
 mod names;
 mod parse;
 mod plan;
+mod sort;
 mod statement;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,7 @@ pub use function::Function;
 
 pub use names::Dialect;
 pub use plan::{IndexKey, Plan};
+pub use sort::{SortedPage, SortedRows};
 pub use statement::{Column, ColumnValue, Query, Select, Source};
 pub use twin_row::TwinRow;
 pub use walk::walk_members;

@@ -5,6 +5,8 @@ use serde_json::Value;
 use super::datum::index_key;
 use super::expression::{Comparison, Expression, Path, Step};
 use super::statement::Source;
+use crate::device::trouble::TroubleKind;
+use crate::device_log::Cause;
 
 /// The smallest set of rows that certainly contains the result. The condition is evaluated for all of them, because
 /// some may not meet it.
@@ -13,7 +15,7 @@ use super::statement::Source;
 /// |---|---|
 /// | `deviceId = 'x'`, `deviceId IN ['x', ...]` | [`Devices`](Self::Devices) |
 /// | `jobId = 'x'`, `jobId IN [...]` of devices.jobs | [`Jobs`](Self::Jobs) |
-/// | the same for an indexed tag, `connectionState` and `status` | [`Index`](Self::Index), in this order |
+/// | the same for `trouble.kind`, `trouble.cause`, an indexed tag, `connectionState` and `status` | [`Index`](Self::Index), in this order |
 /// | all other parts, and everything after NOT | [`Scan`](Self::Scan) |
 ///
 /// An OR of such parts for the same key is equivalent to IN.
@@ -38,6 +40,8 @@ pub enum IndexKey {
     ConnectionState,
     /// `status`
     Status,
+    /// `trouble.kind` and `trouble.cause`, as [`TroubleKind::index_value`] combines them.
+    Trouble,
 }
 
 pub(super) fn plan(
@@ -99,6 +103,9 @@ impl Planner<'_> {
             ("connectionState", []) => {
                 Plan::Index(IndexKey::ConnectionState, values.cloned().collect())
             }
+            ("trouble", [Step::Name(member)]) if member == "kind" || member == "cause" => {
+                Plan::Index(IndexKey::Trouble, list_troubles(&collect_texts(values)))
+            }
             ("tags", below) => match self.indexed.iter().find(|names| is_same_path(names, below)) {
                 Some(names) => Plan::Index(IndexKey::Tag(names.clone()), values.cloned().collect()),
                 None => return Plan::Scan,
@@ -113,6 +120,15 @@ fn collect_texts<'v>(values: impl Iterator<Item = &'v Value>) -> Vec<String> {
     values.filter_map(|value| value.as_str().map(str::to_owned)).collect()
 }
 
+/// The values of the index of troubles that have one of these texts as their kind or cause.
+fn list_troubles(texts: &[String]) -> Vec<Value> {
+    let all =
+        Cause::ALL.iter().flat_map(|cause| TroubleKind::ALL.map(|kind| (kind, cause.label())));
+    let wanted =
+        all.filter(|(kind, cause)| texts.iter().any(|text| text == kind.label() || text == cause));
+    wanted.map(|(kind, cause)| kind.index_value(cause).into()).collect()
+}
+
 fn is_same_path(names: &[String], steps: &[Step]) -> bool {
     names.len() == steps.len() && names.iter().zip(steps).all(|(name, step)| step.is_name(name))
 }
@@ -123,6 +139,7 @@ impl Plan {
         match self {
             Self::Devices(ids) => (0, ids.len()),
             Self::Jobs(ids) => (1, ids.len()),
+            Self::Index(IndexKey::Trouble, values) => (1, values.len()),
             Self::Index(IndexKey::Tag(_), values) => (2, values.len()),
             Self::Index(IndexKey::ConnectionState, values) => (3, values.len()),
             Self::Index(IndexKey::Status, values) => (4, values.len()),

@@ -12,7 +12,7 @@ use crate::time::UnixMs;
 use crate::twin::{Metadata, Section, Twin};
 
 /// The members of a row.
-pub(super) const NAMES: [&str; 22] = [
+pub(super) const NAMES: [&str; 23] = [
     "deviceId",
     "moduleId",
     "status",
@@ -35,10 +35,12 @@ pub(super) const NAMES: [&str; 22] = [
     "tags",
     "properties",
     "configurations",
+    "trouble",
 ];
 
 /// The members of these members that the hub defines.
-pub(super) const INNER_NAMES: [(&str, &[&str]); 3] = [
+pub(super) const INNER_NAMES: [(&str, &[&str]); 4] = [
+    ("trouble", &["kind", "cause", "since", "address"]),
     ("capabilities", &["iotEdge"]),
     ("x509Thumbprint", &["primaryThumbprint", "secondaryThumbprint"]),
     ("properties", &["desired", "reported"]),
@@ -67,6 +69,13 @@ impl TwinRow<'_> {
 
 impl Row for TwinRow<'_> {
     fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
+        self.find(path)
+    }
+}
+
+impl<'a> TwinRow<'a> {
+    /// Like [`Row::value`], but the value can outlive the row.
+    pub fn find(&self, path: &[Step]) -> Option<Datum<'a>> {
         let (Step::Name(name), rest) = path.split_first()? else { return None };
         match (name.as_str(), rest) {
             ("tags", rest) => walk_members(&self.twin.tags, rest),
@@ -78,14 +87,13 @@ impl Row for TwinRow<'_> {
             }
             ("x509Thumbprint", rest) => self.thumbprint(rest),
             ("parentScopes", rest) => self.parents(rest),
+            ("trouble", rest) => self.trouble(rest),
             (name, []) => self.scalar(name),
             _ => None,
         }
     }
-}
 
-impl TwinRow<'_> {
-    fn scalar(&self, name: &str) -> Option<Datum<'_>> {
+    fn scalar(&self, name: &str) -> Option<Datum<'a>> {
         let device = self.device;
         let presence = self.presence;
         Some(match name {
@@ -113,11 +121,26 @@ impl TwinRow<'_> {
         })
     }
 
-    fn authentication(&self) -> &Authentication {
+    fn trouble(&self, path: &[Step]) -> Option<Datum<'a>> {
+        let trouble = self.presence.trouble.as_ref()?;
+        let mut whole = json!({
+            "kind": trouble.kind,
+            "cause": trouble.cause,
+            "since": trouble.since.registry_time(),
+            "address": trouble.address,
+        });
+        match path {
+            [] => Some(whole.into()),
+            [Step::Name(name)] => Some(whole.get_mut(name)?.take().into()),
+            _ => None,
+        }
+    }
+
+    fn authentication(&self) -> &'a Authentication {
         self.module.map_or(&self.device.authentication, |module| &module.authentication)
     }
 
-    fn thumbprint(&self, path: &[Step]) -> Option<Datum<'_>> {
+    fn thumbprint(&self, path: &[Step]) -> Option<Datum<'a>> {
         const NONE: &Thumbprints = &Thumbprints { primary: None, secondary: None };
         let thumbprints = match self.authentication() {
             Authentication::SelfSigned(thumbprints) => thumbprints,
@@ -143,7 +166,7 @@ impl TwinRow<'_> {
         }
     }
 
-    fn parents(&self, path: &[Step]) -> Option<Datum<'_>> {
+    fn parents(&self, path: &[Step]) -> Option<Datum<'a>> {
         let scopes = &self.device.parent_scopes;
         match path {
             [] => (!scopes.is_empty()).then(|| json!(scopes).into()),
@@ -152,7 +175,7 @@ impl TwinRow<'_> {
         }
     }
 
-    fn properties(&self, path: &[Step]) -> Option<Datum<'_>> {
+    fn properties(&self, path: &[Step]) -> Option<Datum<'a>> {
         let Some((Step::Name(name), rest)) = path.split_first() else {
             let whole = self.twin.service_view().remove("properties");
             return whole.filter(|_| path.is_empty()).map(Datum::from);
@@ -164,7 +187,7 @@ impl TwinRow<'_> {
         }
     }
 
-    fn configuration(&self, path: &[Step]) -> Option<Datum<'_>> {
+    fn configuration(&self, path: &[Step]) -> Option<Datum<'a>> {
         let all = Some(&self.twin.assigned).filter(|all| !all.is_empty())?;
         match path {
             [] => Some(all.json().into()),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::blob_name::BlobNameFormat;
+use super::json::MASKED;
 use super::json::write::masked_uri;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,9 +43,10 @@ pub struct Webhook {
     pub headers: BTreeMap<String, String>,
     #[serde(rename = "timeoutInSeconds")]
     pub timeout_seconds: u64,
-    /// The maximum number of delivery attempts. After that, the message becomes a dead letter.
-    #[serde(rename = "maxDeliveryCount")]
-    pub attempts: u64,
+    /// The maximum number of delivery attempts. After that, the message becomes a dead letter. With `None`, attempts continue
+    /// until the retention time ends.
+    #[serde(rename = "maxDeliveryCount", skip_serializing_if = "Option::is_none")]
+    pub attempts: Option<u64>,
     /// The delay before the first retry. Each further delay is twice as long.
     #[serde(rename = "retryDelayInSeconds")]
     pub pause_seconds: u64,
@@ -54,6 +56,28 @@ pub struct Webhook {
     /// The endpoint for dead letters, which must not be a webhook. `None` discards them.
     #[serde(rename = "deadLetterEndpointName", skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<String>,
+    /// See [`EndpointKind::is_paused`].
+    #[serde(rename = "isPaused", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
+}
+
+impl Webhook {
+    /// The age at which a message is given up. It must become a dead letter before the retention deletes it.
+    pub fn age_ms_max(&self, retention_ms: u64) -> u64 {
+        if self.dead_letters.is_some() { retention_ms / 10 * 9 } else { retention_ms }
+    }
+
+    /// Masks the secrets of the request in the text of a response, because some servers echo it.
+    pub fn mask_secrets(&self, text: &str) -> String {
+        /// Shorter words, such as `Bearer`, are no secrets, and occur by chance.
+        const SECRET_BYTES_MIN: usize = 8;
+        let query = self.url.split_once('?').map_or("", |(_, query)| query);
+        let texts = self.headers.values().map(String::as_str).chain([query, &self.secret]);
+        let secrets = texts
+            .flat_map(|text| text.split([' ', '&', '=']))
+            .filter(|word| word.len() >= SECRET_BYTES_MIN);
+        secrets.fold(text.to_owned(), |text, secret| text.replace(secret, MASKED))
+    }
 }
 
 /// Omits the secrets, so that they never appear in logs.
@@ -78,6 +102,9 @@ pub struct Storage {
     pub batch_bytes: u64,
     /// The format of messages in a blob.
     pub encoding: Encoding,
+    /// See [`EndpointKind::is_paused`].
+    #[serde(rename = "isPaused", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_paused: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,6 +140,16 @@ pub enum Encoding {
 }
 
 impl EndpointKind {
+    /// Whether messages wait in the log of the endpoint without attempts to deliver them.
+    pub const fn is_paused(&self) -> bool {
+        match self {
+            Self::EventLog => false,
+            Self::Webhook(Webhook { is_paused, .. }) | Self::Storage(Storage { is_paused, .. }) => {
+                *is_paused
+            }
+        }
+    }
+
     /// The name in the JSON of the status and of traces.
     pub const fn type_name(&self) -> &'static str {
         match self {
@@ -125,7 +162,7 @@ impl EndpointKind {
 
 impl Endpoint {
     /// Compares names without letter case.
-    pub(super) fn is_named(&self, name: &str) -> bool {
+    pub fn is_named(&self, name: &str) -> bool {
         self.name.eq_ignore_ascii_case(name)
     }
 

@@ -6,6 +6,7 @@
 mod blob_name;
 mod body;
 mod condition;
+pub mod dead_letter;
 mod endpoint;
 mod explain;
 mod json;

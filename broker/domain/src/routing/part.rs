@@ -6,8 +6,10 @@ use super::json::read::{
     parse_body, read_enrichment, read_fallback, read_route, read_typed_endpoint,
 };
 use super::route::{FALLBACK, Route, Routing};
+use super::{Endpoint, EndpointKind};
 use crate::error::{HubError, refuse};
 use crate::json;
+use crate::twin::merge::merge;
 
 /// The name of a part of a routing document. Names are case-insensitive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +94,42 @@ impl Routing {
             }
         }
     }
+}
+
+impl Endpoint {
+    /// Returns the endpoint after a JSON merge patch (RFC 7396). Its name and type cannot change.
+    ///
+    /// A webhook keeps its secret also with a new URL, because requests contain only signatures. Its headers must be given again or removed if
+    /// the server changes: they contain credentials for the former one.
+    pub fn with_patch(&self, body: &[u8]) -> Result<Self, HubError> {
+        let mut patch = parse_body(body)?;
+        set_name(&mut patch, "name", &self.name)?;
+        let (Value::Object(mut members), Value::Object(mut patch)) = (json!(self), patch) else {
+            return refuse("the body must be an object");
+        };
+        json::normalize_names(&mut patch, &Vec::from_iter(members.keys().map(String::as_str)));
+        if patch.get("type").is_some_and(|kind| *kind != members["type"]) {
+            return refuse("the type of an endpoint cannot change; create another endpoint");
+        }
+        let headers = patch.get("headers").cloned().unwrap_or_default();
+        merge(&mut members, patch);
+        let changed = read_typed_endpoint(&members.into())?;
+        if let (EndpointKind::Webhook(old), EndpointKind::Webhook(new)) =
+            (&self.kind, &changed.kind)
+            && !origin(&old.url).eq(origin(&new.url))
+            && let Some(name) = new.headers.keys().find(|name| headers.get(name).is_none())
+        {
+            return refuse(format!(
+                "the new URL has another server, so set the header {name} again, or remove it"
+            ));
+        }
+        Ok(changed)
+    }
+}
+
+/// The parts of a URL before its path.
+fn origin(url: &str) -> impl Iterator<Item = &str> {
+    url.split(['/', '?', '#']).take(3)
 }
 
 /// Replaces the elements with this name at the position of the first one, or adds the new ones at the end. Returns true

@@ -116,7 +116,9 @@ impl Routing {
         check_range(what, "length of secret", secret_bytes, secret)?;
         check_headers(what, webhook)?;
         check_range(what, "timeoutInSeconds", webhook.timeout_seconds, WEBHOOK_TIMEOUT_SECONDS)?;
-        check_range(what, "maxDeliveryCount", webhook.attempts, WEBHOOK_ATTEMPTS)?;
+        if let Some(attempts) = webhook.attempts {
+            check_range(what, "maxDeliveryCount", attempts, WEBHOOK_ATTEMPTS)?;
+        }
         check_range(what, "retryDelayInSeconds", webhook.pause_seconds, WEBHOOK_PAUSE_SECONDS)?;
         let longest = webhook.pause_seconds..=*WEBHOOK_PAUSE_SECONDS.end();
         check_range(what, "maxRetryDelayInSeconds", webhook.pause_seconds_max, longest)?;

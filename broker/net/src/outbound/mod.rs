@@ -110,6 +110,17 @@ impl Outbound {
         Self { networks: Networks::Any, ..self.clone() }
     }
 
+    /// Refuses a URL whose host has only forbidden addresses. A name that does not resolve soon passes, because it may exist later.
+    pub async fn check_url(&self, url: &str) -> Result<(), OutboundError> {
+        let url: Uri = url.parse().map_err(|_| OutboundError::Url)?;
+        match timeout(ADDRESS_TIME_MIN, self.resolve(url.host().ok_or(OutboundError::Url)?, 0))
+            .await
+        {
+            Ok(Err(error @ OutboundError::Refused { .. })) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     /// Connects to a permitted address of the host. The addresses share `time_limit`, so that a silent one does not hide the
     /// others.
     async fn connect_tcp(

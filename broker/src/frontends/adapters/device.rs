@@ -229,6 +229,7 @@ impl Device {
     fn combine(&mut self, messages: &mut Vec<D2cMessage>, replies: &mut Replies) {
         let mut bytes = body_bytes(messages);
         while self.next.is_none()
+            && !self.session.rate_limit().ends_batch(messages.len(), bytes)
             && let Ok(Queued { id, request, weight }) =
                 self.requests.try_recv().map(|queued| *queued)
         {

@@ -392,7 +392,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             return Err(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
         }
         let router = &self.context.options.router;
-        let receiver = eventhub::attach(&events, built_in, router, attach, group, partition)?;
+        let address = self.devices.client.address.ip().to_canonical();
+        let receiver =
+            eventhub::attach(&events, built_in, router, attach, group, partition, address)?;
         self.links.insert(link, Link::Receiver(Box::new(receiver)));
         Ok(())
     }

@@ -3,26 +3,61 @@
 //! Changes of the hub itself, all changes from the console, and requests for the keys of policies and enrollments have
 //! the level `info`. Other changes of single devices have `debug`, because there can be thousands per second.
 //! Requests without valid credentials are not in the log, so that nobody can fill it; metrics count them.
+//!
+//! Changes that were not refused also get an entry in the stored list of changes.
 
 use std::net::SocketAddr;
 
 use http::request::Parts;
+use hyper::header::{HeaderName, HeaderValue};
+use ironhub_api::replies::changes::{ChangeKind, HubChange};
 use ironhub_domain::console::Person;
-use tracing::{Level, debug, info};
+use ironhub_domain::registry::PutMode;
+use tracing::{debug, info};
 
 use super::console::roles::Visit;
 use super::errors::Reply;
 use super::operation::{Matched, Subject};
 use super::{HttpContext, authorize};
-use crate::{changes, clock};
+use crate::clock;
+use crate::router::Router;
 
 /// The longest valid id: a device and a module.
 const ID_BYTES_MAX: usize = 257;
+
+/// Longest sentence in the list of changes, without its ids.
+const SENTENCE_BYTES_MAX: usize = 1024;
+
+/// Carries the sentence of [`describe`], also from the system leader. Clients do not get it.
+const SENTENCE: HeaderName = HeaderName::from_static("ironhub-change");
+
+/// The verb for the sentence of a bulk request. An item without a mode is a deletion.
+pub(super) fn choose_verb<'a>(modes: impl Iterator<Item = Option<&'a PutMode>>) -> &'static str {
+    let verbs = modes.map(|mode| match mode {
+        Some(PutMode::Create) => "Created",
+        Some(PutMode::Update(_)) => "Changed",
+        Some(PutMode::CreateOrUpdate(_)) => "Saved",
+        None => "Deleted",
+    });
+    verbs
+        .reduce(|all, verb| if all == verb { all } else { "Created, changed or deleted" })
+        .unwrap_or_default()
+}
+
+/// Replaces the [sentence](super::operation::Operation::sentence) of the operation for this request. Viewers can read it, so it must
+/// contain neither secrets nor the content of twins. An empty one says that nothing has changed.
+pub(super) fn describe(sentence: &str, mut reply: Reply) -> Reply {
+    let sentence =
+        sentence[..sentence.floor_char_boundary(SENTENCE_BYTES_MAX)].replace(char::is_control, " ");
+    reply.headers_mut().extend(HeaderValue::try_from(sentence).ok().map(|value| (SENTENCE, value)));
+    reply
+}
 
 /// A request that is logged when its result is known.
 pub(super) struct Entry {
     subject: Subject,
     operation: &'static str,
+    sentence: &'static str,
     ids: String,
     policy: String,
     /// Known for sessions of the console from OpenID Connect.
@@ -36,16 +71,13 @@ impl Entry {
     pub(super) fn of(matched: &Matched, head: &Parts, context: &HttpContext) -> Option<Self> {
         let subject = matched.operation.changes?;
         let visit = head.extensions.get::<Visit>();
-        let is_logged = tracing::enabled!(target: "ironhub::audit", Level::DEBUG);
-        if subject == Subject::Device && visit.is_none() && !is_logged {
-            return None;
-        }
         if subject == Subject::Keys && visit.is_some_and(|visit| visit.hides_keys) {
             return None;
         }
         Some(Self {
             subject,
             operation: matched.operation.name,
+            sentence: matched.operation.sentence,
             ids: matched.ids.join("/"),
             policy: authorize::policy(&head.headers, &context.router, clock::now())?,
             person: visit.and_then(|visit| visit.person.clone()),
@@ -54,22 +86,59 @@ impl Entry {
         })
     }
 
-    pub(super) fn log(self, reply: &Reply) {
+    pub(super) async fn log(self, reply: &mut Reply, router: &Router) {
         let status = reply.status().as_u16();
-        let Some(Batch { changed, refused }) = reply.extensions().get::<Batch>() else {
-            let outcome = match status {
-                // Commands check like this whether a name is free.
-                404 if self.subject == Subject::Keys => return,
-                ..400 => Outcome::Done,
-                400..500 => Outcome::Refused,
-                _ => Outcome::Unknown,
-            };
-            return self.write(&self.ids, outcome, status);
+        let sentence = match reply.headers_mut().remove(SENTENCE) {
+            Some(sentence) if sentence.is_empty() => return,
+            Some(sentence) => String::from_utf8_lossy(sentence.as_bytes()).into_owned(),
+            None => self.sentence.to_owned(),
         };
-        for (ids, outcome) in [(changed, Outcome::Done), (refused, Outcome::Refused)] {
-            if !ids.is_empty() {
-                self.write(&ids.join(","), outcome, status);
+        let outcome = match status {
+            // Commands check like this whether a name is free.
+            404 if self.subject == Subject::Keys => return,
+            ..400 => Outcome::Done,
+            400..500 => Outcome::Refused,
+            _ => Outcome::Unknown,
+        };
+        let results = match reply.extensions_mut().remove::<Batch>() {
+            Some(Batch { changed, refused }) => {
+                vec![(changed, Outcome::Done), (refused, Outcome::Refused)]
             }
+            None => vec![(
+                vec![self.ids[..self.ids.floor_char_boundary(ID_BYTES_MAX)].to_owned()],
+                outcome,
+            )],
+        };
+        for (ids, outcome) in results.into_iter().filter(|(ids, _)| !ids.is_empty()) {
+            self.write(&ids.join(","), outcome, status);
+            if outcome != Outcome::Refused && !sentence.is_empty() {
+                let may_wait = self.is_frequent() || outcome == Outcome::Unknown;
+                router.record_change(self.to_change(&sentence, outcome), &ids, may_wait).await;
+            }
+        }
+    }
+
+    /// Whether it is the daily work of a back end.
+    fn is_frequent(&self) -> bool {
+        matches!(self.subject, Subject::Device | Subject::Twin) && !self.is_of_console
+    }
+
+    fn to_change(&self, sentence: &str, outcome: Outcome) -> HubChange {
+        HubChange {
+            kind: match self.subject {
+                Subject::Hub | Subject::Keys => ChangeKind::Hub,
+                Subject::Device => ChangeKind::Device,
+                Subject::Twin => ChangeKind::Twin,
+                Subject::Backup => ChangeKind::Backup,
+            },
+            summary: sentence.into(),
+            operation: self.operation.into(),
+            policy: self.policy.clone(),
+            person: self.person.as_ref().map(|person| person.name.clone()),
+            subject: self.person.as_ref().map(|person| person.subject.clone()),
+            address: self.client.map(|client| client.ip().to_canonical().to_string()),
+            is_uncertain: outcome == Outcome::Unknown,
+            ..HubChange::default()
         }
     }
 
@@ -78,17 +147,14 @@ impl Entry {
         let (person, subject) = identify(self.person.as_ref());
         let client = self.client.map(|client| client.to_string()).unwrap_or_default();
         let message = match (outcome, self.subject) {
-            (Outcome::Done, Subject::Hub) => "hub changed",
-            (Outcome::Done, Subject::Device) => "device changed",
+            (Outcome::Done, Subject::Hub | Subject::Backup) => "hub changed",
+            (Outcome::Done, Subject::Device | Subject::Twin) => "device changed",
             (Outcome::Done, Subject::Keys) => "keys read",
             (_, Subject::Keys) => "reading keys refused",
             (Outcome::Refused, _) => "change refused",
             (Outcome::Unknown, _) => "change failed, and may have taken effect",
         };
-        if self.subject == Subject::Hub && outcome == Outcome::Done {
-            changes::record(operation, ids, policy, self.person.as_ref());
-        }
-        if self.subject != Subject::Device || self.is_of_console {
+        if !self.is_frequent() {
             info!(target: "ironhub::audit", operation, ids, policy, person, subject, client, status, message)
         } else {
             debug!(target: "ironhub::audit", operation, ids, policy, client, status, message)

@@ -95,7 +95,7 @@ where
     let mut reply = outcome.unwrap_or_else(|error| refuse(&error, of_provisioning));
     count_response(label, reply.status().as_u16());
     if let Some(entry) = audited {
-        entry.log(&reply);
+        Box::pin(entry.log(&mut reply, &context.router)).await;
     }
     if is_of_console {
         ironhub_console::protect(reply.headers_mut());

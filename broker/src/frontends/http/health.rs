@@ -149,7 +149,9 @@ pub async fn answer<B>(request: &Request<B>, context: &AdminContext) -> Reply {
         LIVE if is_read => json_reply(StatusCode::OK, &json!({"status": "live"})),
         "/health/ready" if is_read => ready((context.not_ready)(), (context.leaderless)()),
         "/cluster" if is_read => json_reply(StatusCode::OK, &json!((context.cluster)().await)),
-        "/metrics" if is_read => content_reply(PROMETHEUS_TEXT, context.metrics.render()),
+        "/metrics" if is_read => {
+            content_reply(PROMETHEUS_TEXT, crate::metrics::render(&context.metrics))
+        }
         "/ca.pem" if is_read => certificate_authority(&context.ca_file),
         LIVE | "/health/ready" | "/cluster" | "/metrics" | "/ca.pem" => {
             json_reply(StatusCode::METHOD_NOT_ALLOWED, &json!({"error": "only GET is allowed"}))

@@ -85,6 +85,9 @@ pub(super) type Handler = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<Reply, Ht
 pub(super) enum Subject {
     Hub,
     Device,
+    /// Also a call of a method.
+    Twin,
+    Backup,
     /// The request changes nothing, but returns the keys of policies or enrollments.
     Keys,
 }
@@ -113,14 +116,16 @@ pub struct Operation {
     pub(super) handler: Handler,
     /// `None` if the operation only returns data or sends messages.
     pub(super) changes: Option<Subject>,
+    /// Describes a request in the list of changes. `{}` stands for its ids. Empty if only the log of the node gets it.
+    pub(super) sentence: &'static str,
     /// Whether it needs the files or the memory of the system partition's leader. Such an operation has no body.
     pub(super) at_leader: bool,
     /// Whether the operation ends if its client disconnects.
     pub(super) ends_with_client: bool,
     /// Whether it belongs to provisioning, whose errors have another body.
     pub(super) of_provisioning: bool,
-    /// The lowest role of a console session that may use it. Without one, the console cannot use it. Exports, backups and the
-    /// keys of the hub must have none: they would bring keys to a browser.
+    /// The lowest role of a console session that may use it. Without one, the console cannot use it. Exports and the
+    /// content of backups must have none: they would bring keys to a browser.
     pub(super) role: Option<Role>,
     /// The keys in its responses. An operation with a role must name them, and its handler must obey `roles::hides_keys`.
     pub(super) keys: Option<KeysOf>,
@@ -174,6 +179,7 @@ impl Operation {
             access,
             handler,
             changes: None,
+            sentence: "",
             at_leader: false,
             ends_with_client: false,
             of_provisioning: false,
@@ -214,8 +220,8 @@ impl Operation {
         Self { errors, ..self }
     }
 
-    pub(super) const fn changes(self, subject: Subject) -> Self {
-        Self { changes: Some(subject), ..self }
+    pub(super) const fn changes(self, subject: Subject, sentence: &'static str) -> Self {
+        Self { changes: Some(subject), sentence, ..self }
     }
 
     pub(super) const fn role(self, role: Role) -> Self {
@@ -227,7 +233,7 @@ impl Operation {
     }
 
     pub(super) const fn reads_keys(self) -> Self {
-        self.changes(Subject::Keys)
+        self.changes(Subject::Keys, "")
     }
 
     pub(super) const fn of_provisioning(self) -> Self {

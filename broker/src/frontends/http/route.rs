@@ -14,9 +14,10 @@ use super::device::{files, messages as device_messages, telemetry};
 use super::errors::{HttpError, RouteError, echo};
 use super::operation::{Access, Matched, Operation};
 use super::service::{
-    backups, bulk, certificates, cluster, configurations, connections, consumer_groups, devices,
-    diagnostics, digital_twins, feedback, inspection, jobs, keys, messages, modules, policies,
-    queries, routing, settings, status, storage, transfers, twins,
+    backups, bulk, certificates, changes, cluster, configurations, connections, consumer_groups,
+    devices, diagnostics, digital_twins, endpoints, event_logs, feedback, fleet, inspection, jobs,
+    keys, messages, modules, policies, queries, rollouts, routing, settings, status, storage,
+    transfers, twins,
 };
 use super::{edge, openapi, provisioning};
 
@@ -25,6 +26,7 @@ const TABLES: &[&[Operation]] = &[
     devices::OPERATIONS,
     bulk::OPERATIONS,
     queries::OPERATIONS,
+    fleet::OPERATIONS,
     modules::OPERATIONS,
     twins::OPERATIONS,
     digital_twins::OPERATIONS,
@@ -36,10 +38,14 @@ const TABLES: &[&[Operation]] = &[
     jobs::OPERATIONS,
     transfers::OPERATIONS,
     configurations::OPERATIONS,
+    rollouts::OPERATIONS,
+    changes::OPERATIONS,
     certificates::OPERATIONS,
     policies::OPERATIONS,
     consumer_groups::OPERATIONS,
+    event_logs::OPERATIONS,
     routing::OPERATIONS,
+    endpoints::OPERATIONS,
     settings::OPERATIONS,
     storage::OPERATIONS,
     keys::OPERATIONS,

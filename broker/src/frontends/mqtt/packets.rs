@@ -74,10 +74,17 @@ enum Published {
 }
 
 impl Packets<'_> {
-    /// Processes all complete packets of `input`. After an error, the batch contains the messages before it.
+    /// Processes the complete packets of `input`, until the batch is full for the rate limit.
+    /// After an error, the batch contains the messages before it.
     pub(super) fn take(&mut self, input: &mut Bytes) -> Result<(), Cause> {
-        while let Some(frame) = next_frame(input, PACKET_BYTES_MAX)? {
-            if frame.kind == PacketType::Publish && self.batch.messages.is_empty() {
+        let limit = self.device.rate_limit();
+        while !limit.ends_batch(self.batch.messages.len(), self.batch.bytes)
+            && let Some(frame) = next_frame(input, PACKET_BYTES_MAX)?
+        {
+            if frame.kind == PacketType::Publish
+                && self.batch.messages.is_empty()
+                && limit.is_zero()
+            {
                 // Estimates the number of messages, because the packets of a read usually have similar sizes.
                 let similar = input.len() / (frame.body.len() + 2);
                 self.batch.messages.reserve(1 + similar.min(RESERVED_MAX));

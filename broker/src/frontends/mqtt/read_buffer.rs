@@ -65,7 +65,7 @@ impl ReadBuffer {
         self.partial.len()
     }
 
-    /// Keeps the data after the last complete packet. `limit` is the maximum size of a packet.
+    /// Keeps the data after the last processed packet. `limit` is the maximum size of a packet.
     pub(super) fn keep(&mut self, rest: &[u8], limit: usize) {
         self.wanted = match packet_size(rest, limit) {
             Ok(Some(size)) => size,

@@ -1,6 +1,6 @@
 //! The active devices of a partition, in one term of its leader.
 
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BTreeMap, BinaryHeap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -8,6 +8,7 @@ use actix::{Actor, Arbiter, ArbiterHandle};
 use ironhub_api::session::SessionStart;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceIdentity;
+use ironhub_domain::device::rate_limit::Volume;
 use ironhub_domain::ids::DeviceId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -182,6 +183,31 @@ impl Directory {
             }
         }
         first.into_sorted_vec().into_iter().cloned().collect()
+    }
+
+    /// The `max` devices with the highest `rank` of their telemetry in the last minute, and whether each has reached its limit.
+    pub(crate) fn top_senders(
+        &self,
+        rank: impl Fn(Volume) -> u64,
+        max: usize,
+    ) -> Vec<(DeviceId, Volume, bool)> {
+        let now = self.context.facts().clock_ms();
+        let active = self.active.lock();
+        let mut top = BTreeMap::new();
+        for (id, slot) in &active.slots {
+            let (volume, is_limited) = slot.recent_usage(now);
+            let is_high = top.len() < max
+                || top.keys().next().is_some_and(|(lowest, _)| rank(volume) > *lowest);
+            if is_high && (volume.messages > 0 || is_limited) {
+                top.insert((rank(volume), id), (volume, is_limited));
+                if top.len() > max {
+                    top.pop_first();
+                }
+            }
+        }
+        top.into_iter()
+            .map(|((_, id), (volume, is_limited))| (id.clone(), volume, is_limited))
+            .collect()
     }
 
     /// The number of active devices.

@@ -306,6 +306,7 @@ impl Presence {
             sequence: presence.sequence,
             model_id,
             login_received,
+            trouble: None,
         };
         // This update contains the last activity, too.
         let unsaved = presence.unsaved.take();

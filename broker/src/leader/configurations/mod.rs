@@ -1,14 +1,17 @@
 //! Automatic device configurations (service-protocols.md 2.11).
 //!
-//! [`rollout`] applies them to the twins, and [`counts`] calculates their metrics.
+//! [`rollout`] applies them to the twins, [`stages`] follows their plans, and [`counts`] calculates their metrics.
 
 mod counts;
 mod direct;
 mod rollout;
+mod stages;
 
 use std::sync::Arc;
 
 use ironhub_domain::HubError;
+use ironhub_domain::configuration::rollout::RolloutProgress;
+use ironhub_domain::configuration::tracker::Tracker;
 use ironhub_domain::configuration::{
     Configuration, ConfigurationId, ConfigurationItem, ConfigurationRequest, MetricResults,
     StoredConfiguration, TargetSource, delete, put,
@@ -17,16 +20,18 @@ use ironhub_domain::document::DocumentKind;
 use ironhub_domain::query::Query;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 
 use super::Leader;
 use super::dispatch::hub_state::HubState;
 use super::system::documents;
 use crate::clock;
-use crate::leader::context::{Configurations, configuration_target};
+use crate::leader::context::Configurations;
 use crate::partition::reader::hub_error;
 use crate::partition::records;
 
 pub(super) use counts::Counts;
+pub(super) use stages::RecentCounts;
 
 /// Maximum attempts to change a configuration if it is changed concurrently.
 const ATTEMPTS_MAX: usize = 5;
@@ -99,6 +104,22 @@ impl Configurator<'_> {
         request: ConfigurationRequest,
         if_match: Option<&IfMatch>,
     ) -> Result<Configuration, HubError> {
+        self.put_with_progress(request, if_match, None).await
+    }
+
+    /// `progress` is that of an imported rollout.
+    async fn put_with_progress(
+        self,
+        request: ConfigurationRequest,
+        if_match: Option<&IfMatch>,
+        progress: Option<RolloutProgress>,
+    ) -> Result<Configuration, HubError> {
+        if request.plan.is_some() || progress.is_some() {
+            self.leader.cluster_version().require(ClusterVersion::V0_2, "a rollout with a plan")?;
+            if if_match.is_none() {
+                self.wait_for_removal(&request.id).await?;
+            }
+        }
         for _ in 0..ATTEMPTS_MAX {
             let documents = self.leader.state.configuration_documents()?;
             // With equal priorities, the newer configuration wins, so all creation times must differ.
@@ -111,7 +132,8 @@ impl Configurator<'_> {
             let document = documents.into_iter().find(|document| document.stored.id == request.id);
             let existing =
                 document.as_ref().and_then(|document| document.stored.configuration.as_ref());
-            let configuration = put(existing, count, request.clone(), if_match, now)?;
+            let mut configuration = put(existing, count, request.clone(), if_match, now)?;
+            configuration.progress = progress.or(configuration.progress);
             check(&configuration)?;
             let stored = StoredConfiguration {
                 id: request.id.clone(),
@@ -137,7 +159,8 @@ impl Configurator<'_> {
             let document = self.leader.state.configuration_document(item.request.id.as_str())?;
             let exists = document.is_some_and(|document| document.stored.configuration.is_some());
             let precondition = exists.then_some(&item.precondition);
-            match self.put_configuration(item.request.clone(), precondition).await {
+            let progress = item.progress.filter(|_| !exists);
+            match self.put_with_progress(item.request.clone(), precondition, progress).await {
                 // The configuration was created or deleted concurrently.
                 Err(
                     HubError::ConfigurationAlreadyExists(_) | HubError::ConfigurationNotFound(_),
@@ -171,6 +194,32 @@ impl Configurator<'_> {
         Err(HubError::Busy)
     }
 
+    /// Lets `change` set the progress of a rollout, again after a concurrent change. When this returns, all nodes follow the result.
+    async fn change_progress(
+        self,
+        id: &ConfigurationId,
+        change: impl Fn(&mut Configuration) -> Result<(), HubError>,
+    ) -> Result<Configuration, HubError> {
+        let not_found = || HubError::ConfigurationNotFound(id.to_string());
+        for _ in 0..ATTEMPTS_MAX {
+            let ConfigurationDocument { mut stored, etag } =
+                self.leader.state.configuration_document(id.as_str())?.ok_or_else(not_found)?;
+            let configuration = stored.configuration.as_mut().ok_or_else(not_found)?;
+            let before = configuration.progress();
+            change(configuration)?;
+            let (after, changed) = (configuration.progress(), configuration.clone());
+            if before == after {
+                return Ok(changed);
+            }
+            stored.rolled_out &= (before.state, before.threshold) == (after.state, after.threshold);
+            match self.store_configuration(&stored, Some(etag)).await {
+                Err(error) if is_conflict(&error) => {}
+                other => return other.map(|()| changed),
+            }
+        }
+        Err(HubError::Busy)
+    }
+
     /// Stores the document, if it still has this ETag, or if it still does not exist.
     async fn store_configuration(
         self,
@@ -199,8 +248,7 @@ impl Configurator<'_> {
 
 /// Validates the condition and the queries of a configuration.
 fn check(configuration: &Configuration) -> Result<(), HubError> {
-    configuration_target(configuration)
-        .map_err(|error| HubError::InvalidArgument(format!("targetCondition: {error}")))?;
+    Tracker::new(configuration)?;
     for (name, query) in &configuration.metrics {
         Query::parse(query)
             .map_err(|error| HubError::InvalidArgument(format!("metric {name:?}: {error}")))?;

@@ -1,49 +1,26 @@
 //! The configurations of the hub, with parsed conditions (service-protocols.md 2.11).
 
-use ironhub_domain::configuration::{
-    ApplicableConfiguration, Configuration, PreparedConfiguration, TargetCondition, TargetSource,
-};
+use ironhub_domain::configuration::tracker::Tracker;
+use ironhub_domain::configuration::{ApplicableConfiguration, Configuration};
 use ironhub_domain::ids::IdentityId;
-use ironhub_domain::query::{Condition, Dialect, QueryError, Row, Source, Target};
+use ironhub_domain::query::{Source, Target, TwinRow};
 
 #[derive(Default)]
 pub(crate) struct Configurations {
-    all: Vec<ParsedConfiguration>,
+    all: Vec<Tracker>,
     /// Whether a condition uses the connection state or last activity.
     read_presence: bool,
 }
 
-struct ParsedConfiguration {
-    prepared: PreparedConfiguration,
-    target: Target,
-}
-
-impl ParsedConfiguration {
-    /// A configuration with an invalid condition targets nothing. Such conditions are refused when it is created.
-    fn new(configuration: &Configuration) -> Self {
-        let target = target(configuration).unwrap_or_else(|error| {
-            tracing::error!(id = %configuration.id, %error, "configuration has an invalid condition");
-            Target::Nothing
-        });
-        Self { prepared: configuration.prepare(), target }
-    }
-
-    fn targets(&self, id: &IdentityId, own: &dyn Row, device: &dyn Row) -> bool {
-        match &self.target {
-            Target::Nothing => false,
-            Target::All(source) | Target::Where(source, _) => match source {
-                Source::Devices => self.target.is_met(device),
-                Source::Modules => id.module.is_some() && self.target.is_met(own),
-                Source::Jobs => false,
-            },
-        }
-    }
-}
-
 impl Configurations {
+    /// A configuration with an invalid condition targets nothing. Such conditions are refused when it is created.
     pub(crate) fn new<'a>(all: impl IntoIterator<Item = &'a Configuration>) -> Self {
-        let all: Vec<_> = all.into_iter().map(ParsedConfiguration::new).collect();
-        Self { read_presence: all.iter().any(|parsed| parsed.target.reads_presence()), all }
+        let all = Vec::from_iter(all.into_iter().filter_map(|configuration| {
+            Tracker::new(configuration)
+                .inspect_err(|error| tracing::error!(id = %configuration.id, %error, "configuration has an invalid condition"))
+                .ok()
+        }));
+        Self { read_presence: all.iter().any(|tracker| tracker.target.reads_presence()), all }
     }
 
     /// Whether a connect, a disconnect or a message can change the targets of a configuration.
@@ -55,36 +32,28 @@ impl Configurations {
         self.all.is_empty()
     }
 
+    pub(crate) fn find(&self, id: &str) -> Option<&Tracker> {
+        self.all.iter().find(|tracker| tracker.prepared.id().as_str() == id)
+    }
+
     /// Whether the twins of modules can depend on the twin of their device.
     pub(crate) fn affect_modules(&self) -> bool {
-        self.all.iter().any(|parsed| parsed.prepared.modules().next().is_some())
+        self.all.iter().any(|tracker| tracker.prepared.modules().next().is_some())
     }
 
     /// The configurations that target the identity. `own` is its row, and `device` the row of its device.
     pub(super) fn applicable(
         &self,
         id: &IdentityId,
-        own: &dyn Row,
-        device: &dyn Row,
+        own: &TwinRow<'_>,
+        device: &TwinRow<'_>,
     ) -> Vec<ApplicableConfiguration<'_>> {
-        let targeting = self.all.iter().filter(|parsed| parsed.targets(id, own, device));
-        targeting.filter_map(|parsed| parsed.prepared.for_identity(id)).collect()
+        let targeting = self.all.iter().filter(|tracker| match tracker.target {
+            Target::All(Source::Modules) | Target::Where(Source::Modules, _) => {
+                id.module.is_some() && tracker.includes(own)
+            }
+            _ => tracker.includes(device),
+        });
+        targeting.filter_map(|tracker| tracker.prepared.for_identity(id)).collect()
     }
-}
-
-/// The twins that a configuration targets, in the form of the query module. Returns an error if the condition is
-/// invalid.
-pub(crate) fn target(configuration: &Configuration) -> Result<Target, QueryError> {
-    let target = configuration.target();
-    let source = match target.source {
-        TargetSource::Devices => Source::Devices,
-        TargetSource::Modules => Source::Modules,
-    };
-    Ok(match &target.condition {
-        TargetCondition::Nothing => Target::Nothing,
-        TargetCondition::All => Target::All(source),
-        TargetCondition::Where(text) => {
-            Target::Where(source, Condition::parse(text, Dialect::Rows(source))?)
-        }
-    })
 }

@@ -113,6 +113,11 @@ impl NodeFacts {
         self.started.elapsed().as_secs()
     }
 
+    /// The same in milliseconds.
+    pub(crate) fn clock_ms(&self) -> u64 {
+        self.started.elapsed().as_millis() as u64
+    }
+
     /// A session number that is unique in this process.
     pub(crate) fn next_session(&self) -> u64 {
         self.sessions.fetch_add(1, Ordering::Relaxed)

@@ -21,7 +21,7 @@ mod taps;
 mod twin_turns;
 
 pub(super) use append::EventContext;
-pub(super) use configurations::{Configurations, target as configuration_target};
+pub(super) use configurations::Configurations;
 pub(super) use configured_twins::to_twin_update;
 pub(super) use deferred_presences::PresenceUpdate;
 pub(super) use disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};

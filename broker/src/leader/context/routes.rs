@@ -11,7 +11,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{D2C_MESSAGE_BYTES_MAX, ROUTING_ENDPOINTS_MAX};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
-use ironhub_domain::routing::{Destination, Endpoint, MessageView, RoutingTable};
+use ironhub_domain::routing::{Destination, Endpoint, EndpointKind, MessageView, RoutingTable};
 use ironhub_domain::time::UnixMs;
 
 use crate::device_log::{self, Cause, Event, Report};
@@ -57,6 +57,33 @@ impl Routes {
     /// The logs of the built-in endpoint and of all others.
     pub(crate) fn all_streams(&self) -> Vec<Stream> {
         [&[Stream::BUILT_IN], &self.streams[..]].concat()
+    }
+
+    /// An endpoint other than the built-in one, with its log.
+    pub(crate) fn find(&self, name: &str) -> Option<(&Endpoint, Stream)> {
+        self.endpoint_streams().find(|(endpoint, _)| endpoint.is_named(name))
+    }
+
+    /// The log of a name that the document uses. It was validated, so any unknown name is that of the built-in endpoint.
+    fn resolve(&self, name: &str) -> Stream {
+        self.find(name).map_or(Stream::BUILT_IN, |(_, stream)| stream)
+    }
+
+    /// The log that gets the dead letters of an endpoint.
+    pub(crate) fn dead_letters(&self, endpoint: &Endpoint) -> Option<Stream> {
+        let EndpointKind::Webhook(webhook) = &endpoint.kind else { return None };
+        webhook.dead_letters.as_deref().map(|name| self.resolve(name))
+    }
+
+    /// Whether this is an event log that gets dead letters, and no messages of routes.
+    pub(crate) fn has_only_dead_letters(&self, stream: Stream) -> bool {
+        let mut routed = self.table.routing().routes.iter().flat_map(|route| &route.endpoints);
+        self.endpoint_streams()
+            .any(|(endpoint, own)| own == stream && endpoint.kind == EndpointKind::EventLog)
+            && self
+                .endpoint_streams()
+                .any(|(endpoint, _)| self.dead_letters(endpoint) == Some(stream))
+            && !routed.any(|name| self.resolve(name) == stream)
     }
 
     fn stream_of(&self, destination: Destination) -> Option<Stream> {

@@ -91,29 +91,54 @@ impl Attempts {
     ) -> Next {
         self.made += 1;
         self.alone += u64::from(failure.is_final && sent == 1);
-        if self.made >= webhook.attempts || self.alone >= ALONE_MAX {
-            let made = self.made;
-            (self.made, self.alone) = (0, 0);
-            return Next::GiveUp(made);
+        // A faulty server can refuse everything, so the hub drops an event only if the operator has limited the attempts.
+        let may_skip = webhook.attempts.is_some() || webhook.dead_letters.is_some();
+        if webhook.attempts.is_some_and(|max| self.made >= max)
+            || may_skip && self.alone >= ALONE_MAX
+        {
+            return self.give_up();
         }
         if failure.is_refusal {
             self.size = (sent / 2).max(1);
         }
-        let longest = Duration::from_secs(webhook.pause_seconds_max);
-        let backoff = ExponentialBuilder::new()
-            .with_min_delay(Duration::from_secs(webhook.pause_seconds))
-            .with_max_delay(longest)
-            .without_max_times();
-        let pause = backoff.build().nth((self.made - 1).min(32) as usize).unwrap_or(longest);
-        let pause = pause.mul_f64(1.0 - jitter.clamp(0.0, 1.0) / 2.0);
+        let pause = pause_after(webhook, self.made).mul_f64(1.0 - jitter.clamp(0.0, 1.0) / 2.0);
         let wanted = failure.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
         Next::Retry(pause.max(wanted))
     }
+
+    /// Shortens a pause to the time that the events have left, and gives up if they have none.
+    pub(super) fn limit(&mut self, next: Next, time_left: Option<Duration>) -> Next {
+        match (next, time_left) {
+            (Next::Retry(_), Some(Duration::ZERO)) => self.give_up(),
+            (Next::Retry(pause), Some(left)) => Next::Retry(pause.min(left)),
+            (next, _) => next,
+        }
+    }
+
+    fn give_up(&mut self) -> Next {
+        self.alone = 0;
+        Next::GiveUp(std::mem::take(&mut self.made))
+    }
+
+    /// The time between the next attempt and the last one, with the mean jitter. `None` if their number has no limit.
+    pub(super) fn remaining_time(&self, webhook: &Webhook) -> Option<Duration> {
+        let pauses = (self.made + 1..webhook.attempts?).map(|made| pause_after(webhook, made));
+        Some(pauses.sum::<Duration>().mul_f64(0.75))
+    }
+}
+
+/// The pause after this number of attempts, without jitter.
+fn pause_after(webhook: &Webhook, made: u64) -> Duration {
+    let longest = Duration::from_secs(webhook.pause_seconds_max);
+    let backoff = ExponentialBuilder::new()
+        .with_min_delay(Duration::from_secs(webhook.pause_seconds))
+        .with_max_delay(longest)
+        .without_max_times();
+    backoff.build().nth((made - 1).min(32) as usize).unwrap_or(longest)
 }
 
 #[cfg(test)]
 mod tests {
-    use ironhub_domain::routing::EndpointKind;
 
     use super::*;
 
@@ -123,11 +148,44 @@ mod tests {
             secret: "0123456789abcdef".into(),
             headers: Default::default(),
             timeout_seconds: 1,
-            attempts,
+            attempts: Some(attempts),
+            is_paused: false,
             pause_seconds: 2,
             pause_seconds_max: 10,
             dead_letters: None,
         }
+    }
+
+    #[test]
+    fn by_default_only_a_dead_letter_endpoint_ends_the_attempts() {
+        for (status, dead_letters, last) in [
+            (503, None, None),
+            (400, None, None),
+            (503, Some("dead"), None),
+            (400, Some("dead"), Some(3)),
+        ] {
+            let webhook = Webhook {
+                attempts: None,
+                dead_letters: dead_letters.map(Into::into),
+                ..webhook(1)
+            };
+            let mut attempts = Attempts::new();
+            let gives_up = |_: &u64| {
+                matches!(
+                    attempts.on_failure(&webhook, &Failure::status(status, None), 1, 0.0),
+                    Next::GiveUp(_)
+                )
+            };
+            assert_eq!((1..1000).find(gives_up), last, "{status} {dead_letters:?}");
+        }
+    }
+
+    #[test]
+    fn events_become_dead_letters_before_they_expire() {
+        let mut attempts = Attempts::new();
+        let next = attempts.on_failure(&webhook(9), &Failure::status(503, Some("600")), 1, 0.0);
+        assert_eq!(seconds(attempts.limit(next.clone(), Some(Duration::from_secs(7)))), 7.0);
+        assert_eq!(attempts.limit(next, Some(Duration::ZERO)), Next::GiveUp(1));
     }
 
     fn seconds(next: Next) -> f64 {
@@ -221,20 +279,5 @@ mod tests {
         }
         attempts.on_success();
         assert!(matches!(attempts.on_failure(&webhook, &refused, 1, 0.0), Next::Retry(_)));
-    }
-
-    #[test]
-    fn by_default_undeliverable_events_are_retried_for_less_than_an_hour() {
-        let document = br#"{"endpoints":{"webhooks":[
-            {"name":"hook","url":"http://x.test/","secret":"0123456789abcdef"}]}}"#;
-        let routing = ironhub_domain::routing::Routing::parse(document).unwrap();
-        let EndpointKind::Webhook(webhook) = &routing.endpoints[0].kind else { panic!() };
-        let mut attempts = Attempts::new();
-        let down = Failure::no_response("down".into());
-        let mut held = Duration::from_secs(webhook.timeout_seconds);
-        while let Next::Retry(pause) = attempts.on_failure(webhook, &down, 1, 0.0) {
-            held += pause + Duration::from_secs(webhook.timeout_seconds);
-        }
-        assert!((1800..3600).contains(&held.as_secs()), "{held:?}");
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
 use ironhub_domain::partition::{Command, EventLog, Stream};
+use ironhub_domain::routing::{Endpoint, EndpointKind};
 use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -28,6 +29,8 @@ pub(super) const HUB_PAUSE: Duration = Duration::from_secs(1);
 /// The event log of one endpoint in one partition.
 pub(super) struct EndpointLog {
     pub(super) endpoint: String,
+    /// The settings with which the task was started.
+    kind: EndpointKind,
     pub(super) partition: Partition,
     pub(super) reader: EventReader,
     pub(super) state: Arc<HubState>,
@@ -42,12 +45,13 @@ pub(super) struct EndpointLog {
 impl EndpointLog {
     pub(super) fn new(
         state: &Arc<HubState>,
-        endpoint: &str,
+        endpoint: &Endpoint,
         partition: Partition,
         reader: EventReader,
     ) -> Self {
         Self {
-            endpoint: endpoint.to_owned(),
+            endpoint: endpoint.name.clone(),
+            kind: endpoint.kind.clone(),
             cursor: state.cursors.open(reader.stream(), "", partition.id()),
             partition,
             watch: reader.watermark(),
@@ -82,11 +86,37 @@ impl EndpointLog {
         self.state.health.count_failure(&self.endpoint, self.partition.id(), why, clock::now());
     }
 
-    /// Loads the stored cursor.
-    pub(super) fn open(&mut self) -> Result<(), HubError> {
-        self.saved = self.load_cursor()?;
-        self.cursor.start(self.saved, clock::now());
-        Ok(())
+    /// Waits before the next attempt, unless somebody asks for it earlier. `last` is the time from then until the last attempt.
+    pub(super) async fn pause(&self, pause: Duration, last: Option<Duration>) {
+        let next = UnixMs(clock::now().0 + pause.as_millis() as u64);
+        let last = last.map(|last| UnixMs(next.0 + last.as_millis() as u64));
+        let retry =
+            self.state.health.plan_attempts(&self.endpoint, self.partition.id(), next, last);
+        let _ = tokio::time::timeout(pause, retry.notified()).await;
+    }
+
+    /// Loads the stored cursor. Retries until it succeeds.
+    pub(super) async fn open(&mut self) {
+        self.saved = loop {
+            match self.load_cursor() {
+                Ok(saved) => break saved,
+                Err(error) => {
+                    tracing::warn!(endpoint = self.endpoint, %error, "failed to start deliveries; they will be retried")
+                }
+            }
+            tokio::time::sleep(HUB_PAUSE).await;
+        };
+        // The task before a change of the endpoint may have delivered more than it has stored.
+        self.cursor.start(self.saved.max(self.next()), clock::now());
+    }
+
+    /// Delivers nothing, but counts the events that expire, until dropped.
+    pub(super) async fn stay_paused(mut self) {
+        self.open().await;
+        loop {
+            self.wait().await;
+            clock::sleep_aligned(SAVE_EVERY).await;
+        }
     }
 
     fn load_cursor(&self) -> Result<u64, HubError> {
@@ -152,9 +182,17 @@ impl EndpointLog {
     }
 
     /// Waits while this node has no contact with the majority. The next leader may be delivering these events, or the endpoint
-    /// may have been deleted. The task is then ended.
+    /// may have been deleted. The task is then ended. The same follows a change of the endpoint, such as a pause.
     pub(super) async fn wait_for_permission(&self) {
-        while !self.partition.is_led() || !self.state.facts().condition.lease.is_valid() {
+        let facts = self.state.facts();
+        let is_current = || {
+            facts
+                .routes
+                .load()
+                .find(&self.endpoint)
+                .is_some_and(|(endpoint, _)| endpoint.kind == self.kind)
+        };
+        while !self.partition.is_led() || !facts.condition.lease.is_valid() || !is_current() {
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }

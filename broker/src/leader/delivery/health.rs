@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_api::replies::status::{HealthReport, HealthStatus};
+use ironhub_api::replies::Json;
+use ironhub_api::replies::status::{HealthReport, HealthStatus, WebhookResponse};
 use ironhub_api::requests::inspection::{DeliveryOutcome, Receipt};
 use ironhub_api::requests::nodes::EndpointHealth;
 use ironhub_domain::event::MessageKey;
@@ -25,6 +26,8 @@ const UPDATE_TIME_MAX: Duration = Duration::from_millis(250);
 pub struct Health {
     records: Arc<Mutex<BTreeMap<String, EndpointHealth>>>,
     receipts: Arc<Mutex<BTreeMap<String, Receipts>>>,
+    /// Wakes the tasks of an endpoint that wait for their next attempt.
+    retries: Arc<Mutex<BTreeMap<String, Arc<Notify>>>>,
     since: UnixMs,
     /// Has a receiver for each request that waits for the next update of the backlogs.
     updates: watch::Sender<()>,
@@ -37,6 +40,7 @@ impl Default for Health {
         Self {
             records: Arc::default(),
             receipts: Arc::default(),
+            retries: Arc::default(),
             since: clock::now(),
             updates: watch::Sender::new(()),
             is_update_wanted: Arc::default(),
@@ -62,6 +66,7 @@ impl Health {
             record.delivered += count;
             record.succeeded = Some(now);
             record.failing.retain(|failing| *failing != partition);
+            record.attempts.remove(&partition);
         });
     }
 
@@ -84,6 +89,29 @@ impl Health {
                 record.failing.push(partition);
             }
         });
+    }
+
+    pub(super) fn set_response(&self, endpoint: &str, response: WebhookResponse) {
+        self.of(endpoint, |record| record.response = Some(Json(response)));
+    }
+
+    /// Notes the times of the next and the last attempt. Returns the signal of [`Self::end_pauses`].
+    pub(super) fn plan_attempts(
+        &self,
+        endpoint: &str,
+        partition: PartitionId,
+        next: UnixMs,
+        last: Option<UnixMs>,
+    ) -> Arc<Notify> {
+        self.of(endpoint, |record| record.attempts.insert(partition, (next, last)));
+        self.retries.lock().entry(endpoint.to_ascii_lowercase()).or_default().clone()
+    }
+
+    /// Lets all failing partitions make their next attempt now.
+    pub(crate) fn end_pauses(&self, endpoint: &str) {
+        if let Some(retry) = self.retries.lock().get(&endpoint.to_ascii_lowercase()) {
+            retry.notify_waiters();
+        }
     }
 
     /// Counts messages that were moved to the dead-letter endpoint.
@@ -141,6 +169,7 @@ impl Health {
                 None => {
                     record.backlog.remove(&partition);
                     record.failing.retain(|failing| *failing != partition);
+                    record.attempts.remove(&partition);
                 }
             }
             record.backlog.values().sum()
@@ -151,6 +180,7 @@ impl Health {
     /// Removes deleted endpoints. `is_there` gets the endpoint name in lower case.
     pub(super) fn keep(&self, is_there: impl Fn(&str) -> bool) {
         self.receipts.lock().retain(|endpoint, _| is_there(endpoint));
+        self.retries.lock().retain(|endpoint, _| is_there(endpoint));
         self.records.lock().retain(|endpoint, _| {
             let stays = is_there(endpoint);
             if !stays {
@@ -196,6 +226,9 @@ impl Health {
             Some(_) => HealthStatus::Unhealthy,
         };
         let failing = nodes.iter().filter(|node| !node.failing.is_empty());
+        let attempts = nodes.iter().flat_map(|node| node.attempts.values());
+        let responses = nodes.iter().filter_map(|node| Some(node.response.clone()?.0));
+        let expiries = nodes.iter().filter_map(|node| node.expiry);
         HealthReport {
             endpoint_id: endpoint.into(),
             unhealthy_since: failing.filter_map(|node| node.failing_since).min(),
@@ -210,6 +243,12 @@ impl Health {
             dead_lettered: nodes.iter().map(|node| node.dead_lettered).sum(),
             dropped: nodes.iter().map(|node| node.dropped).sum(),
             counting_since: nodes.iter().map(|node| node.since).max(),
+            is_paused: false,
+            last_response: responses.max_by_key(|response| response.time),
+            next_attempt_time: attempts.clone().map(|(next, _)| *next).min(),
+            oldest_message_time: nodes.iter().filter_map(|node| node.oldest).min(),
+            give_up_time: attempts.filter_map(|(_, last)| *last).chain(expiries).min(),
+            waiting_dead_letters: nodes.iter().map(|node| node.dead_letters).sum(),
             missing_nodes: Vec::new(),
         }
     }

@@ -12,6 +12,7 @@ mod endpoint_log;
 mod health;
 mod receipts;
 mod render;
+mod repair;
 mod signature;
 mod storage;
 mod webhook;
@@ -30,12 +31,14 @@ use crate::clock;
 use crate::leader::HubState;
 use crate::leader::context::Routes;
 use crate::leader::event_source::Cursor;
+use crate::metrics::delivery as meters;
 use crate::outbound::Outbound;
 use crate::partition::{EventReader, Partition};
 use endpoint_log::EndpointLog;
 pub use health::Health;
 pub(crate) use receipts::Summary;
 pub(super) use render::system as system_properties;
+pub(super) use repair::Connectors;
 
 /// Interval between checks for changed routes, and between updates of the backlog.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -79,6 +82,7 @@ impl Drop for Task {
 impl Deliveries {
     /// Runs the delivery tasks and follows changes of the routes and leaders, until dropped.
     pub(crate) async fn run(self) {
+        self.state.connectors.get_or_init(|| Connectors::new(self.outbound.clone(), &self.blobs));
         let mut running: HashMap<Stream, RunningTasks> = HashMap::new();
         let mut followed: Option<Arc<Routes>> = None;
         let mut leaders = self.state.links.leaders.watch();
@@ -109,11 +113,13 @@ impl Deliveries {
         for (_, ended) in
             running.extract_if(|stream, task| configs.get(stream) != Some(&task.config))
         {
+            meters::set_paused(&ended.config.endpoint.name, false);
             for task in &ended.tasks {
                 self.state.health.waiting(&ended.config.endpoint.name, task.partition.id(), None);
             }
         }
         for (stream, config) in configs {
+            meters::set_paused(&config.endpoint.name, config.endpoint.kind.is_paused());
             running.entry(stream).or_insert(RunningTasks { tasks: Vec::new(), config });
         }
         let endpoints = routes.table().endpoints();
@@ -137,9 +143,10 @@ impl Deliveries {
     fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
         let reader = self.state.open_reader(partition.id(), config.stream);
         let endpoint_log =
-            EndpointLog::new(&self.state, &config.endpoint.name, partition.clone(), reader.clone());
+            EndpointLog::new(&self.state, &config.endpoint, partition.clone(), reader.clone());
         let cursor = endpoint_log.cursor.clone();
         let handle = match &config.endpoint.kind {
+            kind if kind.is_paused() => tokio::spawn(endpoint_log.stay_paused()),
             EndpointKind::Webhook(webhook) => {
                 let outbound = self.outbound.clone();
                 tokio::spawn(webhook::run(
@@ -162,20 +169,13 @@ impl Deliveries {
 fn configs(routes: &Routes) -> HashMap<Stream, DeliveryConfig> {
     let mut configs = HashMap::new();
     for (endpoint, stream) in routes.endpoint_streams() {
-        let dead_letters = match &endpoint.kind {
-            EndpointKind::Webhook(webhook) => webhook.dead_letters.as_deref(),
-            EndpointKind::Storage(_) => None,
-            EndpointKind::EventLog => continue,
-        };
-        let dead_letters = dead_letters.map(|name| find_stream(routes, name));
-        configs.insert(stream, DeliveryConfig { endpoint: endpoint.clone(), stream, dead_letters });
+        if endpoint.kind != EndpointKind::EventLog {
+            let dead_letters = routes.dead_letters(endpoint);
+            configs.insert(
+                stream,
+                DeliveryConfig { endpoint: endpoint.clone(), stream, dead_letters },
+            );
+        }
     }
     configs
-}
-
-fn find_stream(routes: &Routes, name: &str) -> Stream {
-    let found =
-        routes.endpoint_streams().find(|(endpoint, _)| endpoint.name.eq_ignore_ascii_case(name));
-    // Any other name is that of the built-in endpoint, because the document was validated.
-    found.map_or(Stream::BUILT_IN, |(_, stream)| stream)
 }

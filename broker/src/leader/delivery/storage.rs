@@ -22,6 +22,9 @@ use crate::clock;
 /// Maximum encoded size of the events that are in memory at the same time.
 const READ_BYTES: usize = 256 * 1024;
 const READ_EVENTS_MAX: usize = 1024;
+
+/// Spark and Hive skip files whose name begins with an underscore.
+const TEST_BLOB: &str = "_ironhub-test";
 /// Maximum delay between two attempts. Attempts continue until the events expire.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
@@ -31,7 +34,7 @@ const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 
 /// The reason why a blob was not written. The health of the endpoint shows it.
 #[derive(Debug, thiserror::Error)]
-enum WriteError {
+pub(super) enum WriteError {
     #[error("{0}")]
     Blob(#[from] BlobError),
     #[error("the blob's name: {0}")]
@@ -42,10 +45,7 @@ enum WriteError {
 
 /// Writes blobs until dropped.
 pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, blobs: Arc<Storage>) {
-    while let Err(error) = endpoint_log.open() {
-        tracing::warn!(endpoint = endpoint_log.endpoint, %error, "failed to start deliveries; they will be retried");
-        tokio::time::sleep(HUB_PAUSE).await;
-    }
+    endpoint_log.open().await;
     let mut pauses = BACKOFF.build();
     loop {
         endpoint_log.wait().await;
@@ -71,7 +71,7 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, blobs
                 tracing::warn!(endpoint = endpoint_log.endpoint, %partition, %error, "failed to write a blob");
                 endpoint_log.count_failure(&error.to_string());
                 let pause = pauses.next().unwrap_or(PAUSE_MAX);
-                tokio::time::sleep(pause.mul_f64(1.0 - rand::random::<f64>() / 2.0)).await;
+                endpoint_log.pause(pause.mul_f64(1.0 - rand::random::<f64>() / 2.0), None).await;
             }
         }
     }
@@ -158,6 +158,16 @@ async fn write(
     Ok(next)
 }
 
+/// Writes the empty blob [`TEST_BLOB`].
+pub(super) async fn test(settings: &Settings, blobs: &Storage) -> Result<(), WriteError> {
+    let now = clock::now();
+    let writer = open(&settings.container, blobs, now)?
+        .write(&BlobName::new(TEST_BLOB.to_owned())?, now)
+        .await?;
+    writer.finish(now).await?;
+    Ok(())
+}
+
 fn open(
     container: &ContainerLocation,
     blobs: &Storage,
@@ -226,6 +236,7 @@ mod tests {
             batch_seconds: 60,
             batch_bytes: 1000,
             encoding: Encoding::JsonLines,
+            is_paused: false,
         };
         let first = sample(0, "", false);
         let check = |bytes: u64, age: u64, rest: Option<u64>| {

@@ -1,13 +1,15 @@
 //! Delivers the events of a partition to a webhook, as JSON arrays, in order, and each event at least once.
 
+use std::time::Duration;
+
 use ironhub_api::requests::inspection::DeliveryOutcome;
-use ironhub_domain::event::{AppProperty, D2cMessage, Event, Origin};
+use ironhub_domain::event::Event;
 use ironhub_domain::partition::Stream;
-use ironhub_domain::routing::Webhook;
+use ironhub_domain::routing::{Webhook, dead_letter};
 use ironhub_traces::Destination;
 use serde_json::Value;
 
-use super::attempts::{Attempts, Failure, Next};
+use super::attempts::{Attempts, EVENTS_MAX, Failure, Next};
 use super::endpoint_log::{EndpointLog, HUB_PAUSE};
 use super::render;
 use super::webhook_client::WebhookClient;
@@ -24,10 +26,7 @@ pub(super) async fn run(
     dead_letters: Option<Stream>,
     outbound: Outbound,
 ) {
-    while let Err(error) = endpoint_log.open() {
-        tracing::warn!(endpoint = endpoint_log.endpoint, %error, "failed to start deliveries; they will be retried");
-        tokio::time::sleep(HUB_PAUSE).await;
-    }
+    endpoint_log.open().await;
     let mut client = match WebhookClient::new(&webhook, outbound) {
         Ok(client) => client,
         Err(why) => return endpoint_log.count_failure(&why),
@@ -77,7 +76,11 @@ async fn deliver(
         let now = clock::now();
         let endpoint = Destination::Endpoint(&endpoint_log.endpoint);
         let mut spans = ironhub_traces::deliver(partition, endpoint, &events);
-        let failure = match client.post(&id, now.0 / 1000, body).await {
+        let result = client.post(&id, now.0 / 1000, body).await;
+        if let Some(response) = client.take_response() {
+            endpoint_log.state.health.set_response(&endpoint_log.endpoint, response);
+        }
+        let failure = match result {
             Ok(()) => {
                 attempts.on_success();
                 add_receipts(endpoint_log, &events, DeliveryOutcome::Delivered, "");
@@ -95,13 +98,53 @@ async fn deliver(
             "failed to deliver events"
         );
         endpoint_log.count_failure(&failure.why);
-        match attempts.on_failure(webhook, &failure, events.len(), rand::random()) {
-            Next::Retry(pause) => tokio::time::sleep(pause).await,
+        let next = attempts.on_failure(webhook, &failure, events.len(), rand::random());
+        let time_left = dead_letters.map(|_| find_time_left(endpoint_log, webhook, first));
+        match attempts.limit(next, time_left) {
+            Next::Retry(pause) => endpoint_log.pause(pause, attempts.remaining_time(webhook)).await,
             Next::GiveUp(made) => {
-                return give_up(endpoint_log, made, dead_letters, &failure, events).await;
+                give_up(endpoint_log, made, dead_letters, &failure, events).await;
+                if time_left == Some(Duration::ZERO) && !failure.is_final {
+                    give_up_overdue(endpoint_log, webhook, dead_letters, &failure).await;
+                }
+                return;
             }
         }
     }
+}
+
+/// Gives up on all events without time left. With an attempt for each batch, most would expire while the server times out.
+async fn give_up_overdue(
+    endpoint_log: &mut EndpointLog,
+    webhook: &Webhook,
+    dead_letters: Option<Stream>,
+    failure: &Failure,
+) {
+    let (age_max, start) = (find_age_max(endpoint_log, webhook), clock::now());
+    loop {
+        endpoint_log.skip_old();
+        // The next delivery reports a log that cannot be read.
+        let mut events = endpoint_log
+            .read(endpoint_log.next(), BATCH_BYTES, EVENTS_MAX)
+            .await
+            .unwrap_or_default();
+        events.truncate(events.partition_point(|event| event.enqueued.0 + age_max <= start.0));
+        if events.is_empty() {
+            return;
+        }
+        give_up(endpoint_log, 0, dead_letters, failure, events).await;
+    }
+}
+
+/// In milliseconds.
+fn find_age_max(endpoint_log: &EndpointLog, webhook: &Webhook) -> u64 {
+    webhook.age_ms_max(endpoint_log.state.facts().settings.load().events_retention_ms())
+}
+
+/// The time until an event must become a dead letter.
+fn find_time_left(endpoint_log: &EndpointLog, webhook: &Webhook, event: &Event) -> Duration {
+    let age_max = find_age_max(endpoint_log, webhook);
+    Duration::from_millis((event.enqueued.0 + age_max).saturating_sub(clock::now().0))
 }
 
 async fn give_up(
@@ -119,10 +162,11 @@ async fn give_up(
     add_receipts(endpoint_log, &events, outcome, &format!("{why}, after {made} attempts"));
     match dead_letters {
         Some(stream) => {
-            let letters = events
-                .into_iter()
-                .map(|event| dead_letter(event, &endpoint_log.endpoint, made, why))
-                .collect();
+            let mut letters = Vec::new();
+            for Event { origin, mut message, enqueued, .. } in events {
+                dead_letter::mark(&mut message, &endpoint_log.endpoint, why, made, enqueued);
+                letters.push((origin, message));
+            }
             endpoint_log.move_events(stream, letters, end, clock::now()).await;
             endpoint_log.state.health.count_dead_lettered(&endpoint_log.endpoint, count);
         }
@@ -135,19 +179,4 @@ async fn give_up(
 
 fn add_receipts(log: &EndpointLog, events: &[Event], outcome: DeliveryOutcome, detail: &str) {
     log.state.health.add_receipts(&log.endpoint, log.summarize(events), outcome, detail);
-}
-
-/// Converts an event to a dead letter, with properties that contain the endpoint and the reason.
-fn dead_letter(event: Event, endpoint: &str, attempts: u64, why: &str) -> (Origin, D2cMessage) {
-    let mut message = event.message;
-    for (name, value) in [
-        ("endpoint", endpoint.to_owned()),
-        ("reason", why.to_owned()),
-        ("attempts", attempts.to_string()),
-        ("enqueuedtime", event.enqueued.iso8601()),
-    ] {
-        let name = format!("iothub-deadletter-{name}");
-        message.properties.push(AppProperty { name, value: Some(value) });
-    }
-    (event.origin, message)
 }

@@ -6,21 +6,27 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use hyper::{Request, Uri};
+use ironhub_api::replies::status::WebhookResponse;
 use ironhub_domain::routing::Webhook;
 use tokio::time::timeout;
 
 use super::attempts::Failure;
 use super::signature::{self, sign};
 use crate::client::http::{HttpClient, HttpError, UNLIMITED};
+use crate::clock;
 use crate::outbound::{Outbound, OutboundError, USER_AGENT_VALUE};
 
 /// A longer response ends its connection.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
+/// The part of a response that people can see.
+const SHOWN_BYTES_MAX: usize = 1024;
+
 pub(super) struct WebhookClient {
     uri: Uri,
     webhook: Webhook,
     http: HttpClient<Outbound>,
+    response: Option<WebhookResponse>,
 }
 
 impl WebhookClient {
@@ -34,6 +40,7 @@ impl WebhookClient {
             uri,
             webhook: webhook.clone(),
             http: HttpClient::with_reuse(outbound, UNLIMITED),
+            response: None,
         })
     }
 
@@ -49,7 +56,12 @@ impl WebhookClient {
         answered.map_err(|_| Failure::no_response(HttpError::Timeout(time_limit).to_string()))?
     }
 
-    async fn exchange(&self, id: &str, seconds: u64, body: Bytes) -> Result<(), Failure> {
+    /// The response to the last request, if there was one.
+    pub(super) fn take_response(&mut self) -> Option<WebhookResponse> {
+        self.response.take()
+    }
+
+    async fn exchange(&mut self, id: &str, seconds: u64, body: Bytes) -> Result<(), Failure> {
         let mut sent = self.http.send(self.request(id, seconds, body.clone())?, UNLIMITED).await;
         // The server may close a persistent connection at this moment. Retrying on a new connection does not count as
         // an attempt.
@@ -58,8 +70,12 @@ impl WebhookClient {
         }
         let (head, body) =
             sent.map_err(|error| Failure::no_response(error.to_string()))?.into_parts();
-        // Only the status counts. The body is read so that the connection can be reused.
-        drop(body.read(RESPONSE_BYTES_MAX).await);
+        // Only the status decides.
+        let body = body.read(RESPONSE_BYTES_MAX).await.unwrap_or_default();
+        let mut body = self.webhook.mask_secrets(&String::from_utf8_lossy(&body));
+        body.truncate(body.floor_char_boundary(SHOWN_BYTES_MAX));
+        self.response =
+            Some(WebhookResponse { time: clock::now(), status: head.status.as_u16(), body });
         if head.status.is_success() {
             return Ok(());
         }

@@ -38,7 +38,12 @@ impl Devices<'_> {
         let Some(handle) = directory.active(device) else {
             return Ok(Vec::new());
         };
-        handle.execute(|actor, _| Ok(actor.connection_views())).await
+        let views = handle.execute(|actor, _| Ok(actor.connection_views())).await?;
+        let here = Some(self.leader.state.links.network.node());
+        Ok(views
+            .into_iter()
+            .map(|view| ConnectionView { node: view.node.or(here), ..view })
+            .collect())
     }
 
     /// Gives the running nodes a moment to attach their sessions to a new leader.

@@ -2,7 +2,9 @@
 
 pub(super) mod connections;
 pub(super) mod presence;
+mod senders;
 pub(super) mod sweep;
+pub(super) mod troubles;
 
 use std::time::{Duration, Instant};
 

@@ -84,7 +84,10 @@ async fn store_update(directory: &Directory, identity: IdentityId) {
                 })
                 .await;
         }
-        Err(HubError::Busy) => {}
-        Err(_) => drop(directory.context().deferred_presences().remove(&identity)),
+        Err(HubError::DeviceNotFound(_)) => {
+            drop(directory.context().deferred_presences().remove(&identity))
+        }
+        // The next round repeats it. After the end of the term, the next leader stores the disconnect.
+        Err(error) => tracing::debug!(%identity, %error, "failed to store a deferred disconnect"),
     }
 }

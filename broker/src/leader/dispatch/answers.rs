@@ -7,10 +7,9 @@ use ironhub_api::requests::configurations::*;
 use ironhub_api::requests::connections::*;
 use ironhub_api::requests::device::*;
 use ironhub_api::requests::edge::*;
+use ironhub_api::requests::fleet::*;
 use ironhub_api::requests::hub::*;
-use ironhub_api::requests::inspection::{
-    FindMessages, GetPositions, GetReceipts, ListC2d, TraceMessage, WatchDevice,
-};
+use ironhub_api::requests::inspection::*;
 use ironhub_api::requests::jobs::*;
 use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
@@ -108,6 +107,9 @@ answers! { leader:
     RunQuery { policy, text, rows_max, continuation } => {
         leader.repeat_after_split(|| leader.queries().page(&policy, &text, rows_max, continuation.as_deref())).await
     };
+    RunSortedQuery { policy, text, page } => {
+        leader.repeat_after_split(|| leader.queries().sorted_page(&policy, &text, &page)).await
+    };
     CountRegistry {} => leader.queries().counts().await;
 
     GetTwin { identity } => leader.devices().twin(&identity).await;
@@ -144,8 +146,21 @@ answers! { leader:
     FindMessages { partition, search } => leader.inspector().find_messages(partition, search).await;
     TraceMessage { device, key, partition } => Ok(leader.inspector().trace_message(device, key, partition).await?.map(Json));
     ListC2d { device } => leader.inspector().list_c2d(device).await.map(Json);
-    GetPositions { partition } => leader.inspector().positions(partition).await;
+    GetPositions { partition, is_brief } => leader.inspector().positions(partition, is_brief).await;
+    ForgetPositions { stream, group } => leader.event_logs().forget_positions(stream, &group).await;
+    RetryEndpoint { endpoint } => {
+        leader.state.health.end_pauses(&endpoint);
+        Ok(())
+    };
+    Redeliver { partition, stream, before } => leader.endpoints().redeliver(partition, stream, before).await;
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
+
+    ReportTroubles { partition, troubles } => leader.devices().store_troubles(partition, troubles).await;
+    CountTroubles { partition } => leader.devices().count_troubles(partition).await;
+    ListStrangers { since } => Ok(leader.devices().list_strangers(since));
+    SummarizeTroubles { names_max } => leader.devices().summarize_troubles(names_max).await.map(Json);
+    ListSenders { partition, by_bytes, max } => leader.devices().list_senders(partition, by_bytes, max).await.map(Json);
+    RankSenders { by_bytes, max } => leader.devices().rank_senders(by_bytes, max).await.map(Json);
 
     PutPolicy { policy } => leader.system_records().set_policy(policy).await;
     RegeneratePolicyKey { name, key } => leader.system_records().regenerate_policy_key(&name, key).await;
@@ -167,6 +182,8 @@ answers! { leader:
         leader.configurator().delete_configuration(&id, if_match.as_ref()).await
     };
     CountConfiguration { configuration } => Ok(leader.configurator().configuration_results(&configuration).await);
+    CountRollout { id } => leader.configurator().recent_count(&id).await.map(Json);
+    ControlRollout { id, action, stage } => leader.configurator().control(&id, action, stage).await;
     ApplyContent { device, content } => leader.configurator().apply_configuration_content(&device, content).await;
 
     CreateJob { request } => leader.jobs().create_job(request).await;
@@ -180,6 +197,9 @@ answers! { leader:
     ListTransfers {} => leader.jobs().transfers();
     GetTransfer { id } => leader.jobs().transfer(&id);
     CancelTransfer { id } => leader.jobs().advance_transfer(&id, TransferEvent::Cancel).await;
+
+    StoreChange { id, change } => leader.system_records().store_change(&id, &change.0).await;
+    ListChanges { search } => leader.system_records().list_changes(search).await.map(Json);
 
     GetSettings {} => leader.system_records().settings();
     ChangeSettings { changes, if_match } => leader.system_records().change_settings(&changes, if_match).await;
@@ -202,6 +222,7 @@ answers! { leader:
     UpdateTwinOfJob { job, identity, twin } => {
         leader.jobs().update_twin_of_job(&job, &identity, &twin).await
     };
+    ChangeDeviceOfJob { job, identity, change } => leader.jobs().change_device_of_job(&job, identity, change).await;
     CallMethodOfJob { identity, call } => leader.jobs().call_method_of_job(&identity, call).await;
 
     AdvanceTransfer { id, event } => leader.jobs().advance_transfer(&id, event).await;
@@ -332,7 +353,7 @@ answers! { leader:
 
     RenewFacts { node } => leader.grant_lease(node).await;
     LoadFacts { version } => leader.load_version(version).await;
-    GetEndpointHealth { endpoint } => Ok(leader.state.health.measure(&endpoint).await);
+    GetEndpointHealth { endpoint } => Ok(leader.endpoints().measure(&endpoint).await);
     GetKeyUse { devices } => Ok(leader.services()?.describe_key_use(devices));
     PrioritizeSessions { device } => leader.services().map(|services| services.prioritize_sessions(&device));
     CloseConnections { count, per_second } => Ok(leader.services()?.shed_connections(count, per_second));

@@ -1,6 +1,6 @@
 //! The state of the hub on this node.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use actix_rt::ArbiterHandle;
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
@@ -18,7 +18,7 @@ use super::facts::{LoadedFacts, NodeServices};
 use crate::defects::Defect;
 use crate::leader::actor::Directory;
 use crate::leader::context::{NodeFacts, PartitionContext};
-use crate::leader::delivery::Health;
+use crate::leader::delivery::{Connectors, Health};
 use crate::leader::event_source::Cursors;
 use crate::leader::provisioning::ProvisioningState;
 use crate::leader::query::QueryLimits;
@@ -46,6 +46,8 @@ pub struct HubState {
     /// Locked while the configurations are checked for a new term, so that a node scans one partition at a time.
     pub(in crate::leader) twin_review: tokio::sync::Mutex<()>,
     pub(crate) health: Health,
+    /// Set when the deliveries have started.
+    pub(in crate::leader) connectors: OnceLock<Connectors>,
     pub(crate) cursors: Cursors,
     pub(crate) provisioning: ProvisioningState,
     /// Set while the frontends run.
@@ -78,6 +80,7 @@ impl HubState {
             query_limits: QueryLimits::default(),
             twin_review: Default::default(),
             health: Health::default(),
+            connectors: OnceLock::new(),
             cursors: Cursors::default(),
             provisioning: ProvisioningState::default(),
             services: ArcSwapOption::empty(),
@@ -219,6 +222,8 @@ impl HubState {
             | DocumentKind::Enrollment
             | DocumentKind::Registration
             | DocumentKind::Cluster
+            | DocumentKind::Positions
+            | DocumentKind::Change
             | DocumentKind::SharedFile => Ok(()),
         }
     }

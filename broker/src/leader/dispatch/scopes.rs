@@ -12,6 +12,7 @@ use crate::defects::Defect;
 use crate::leader::actor::Directory;
 use crate::leader::devices::presence::store_presences;
 use crate::leader::devices::sweep::{reset_stale_connections, sweep};
+use crate::leader::devices::troubles::expire_troubles;
 use crate::leader::event_source::trimming::trim;
 use crate::leader::system::stored_settings::follow_tags;
 use crate::leader::{HubState, Leader};
@@ -76,6 +77,7 @@ impl Leader {
         tokio::join!(
             sweep(&directory),
             store_presences(&directory),
+            expire_troubles(context),
             reset_stale_connections(&self.state, &directory, patience),
             passivate(&directory, idle),
             trim(&self.state, context.partition()),

@@ -147,7 +147,12 @@ impl Server {
 
     fn attach(self: &Rc<Self>, number: u64, term: u64, request: Attach) {
         let outbox = self.outbox.clone();
-        let port = Arc::new(RemotePort { session: number, outbox, unsent: Mutex::default() });
+        let port = Arc::new(RemotePort {
+            node: self.node,
+            session: number,
+            outbox,
+            unsent: Mutex::default(),
+        });
         let partition = self.leader.state.partition_of(&request.identity().device);
         let slot = Slot { partition, port: port.clone(), session: None };
         self.sessions.borrow_mut().insert(number, slot);
@@ -232,6 +237,7 @@ impl Server {
 
 /// Sends the events and replies of a device actor to its session on the other node.
 struct RemotePort {
+    node: NodeId,
     session: u64,
     outbox: Arc<Outbox>,
     /// Reported by the session before it releases its messages. If the actor closes the session, all messages count as
@@ -254,8 +260,8 @@ impl SessionPort for RemotePort {
         self.unsent.lock().clone()
     }
 
-    fn is_remote(&self) -> bool {
-        true
+    fn remote_node(&self) -> Option<NodeId> {
+        Some(self.node)
     }
 
     fn is_reachable(&self) -> bool {

@@ -1,4 +1,4 @@
-//! How far the receivers and deliveries of this node have read. It is only shown to people, and is not stored.
+//! How far the receivers and deliveries of this node have read. `lag.rs` collects and stores the positions of all nodes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ pub(crate) struct Cursor {
     first: AtomicU64,
     next: AtomicU64,
     last_active: AtomicU64,
+    receiver: Mutex<Option<String>>,
 }
 
 impl Cursor {
@@ -31,6 +32,11 @@ impl Cursor {
         }
         self.next.store(sequence, Relaxed);
         self.last_active.store(now.0, Relaxed);
+    }
+
+    /// Names the receiver that has started.
+    pub(crate) fn set_receiver(&self, receiver: String) {
+        *self.receiver.lock() = Some(receiver);
     }
 
     /// All events before `next` were passed on.
@@ -72,6 +78,7 @@ impl Cursors {
             oldest: None,
             readers: Arc::strong_count(cursor) as u32 - 1,
             last_active: UnixMs(cursor.last_active.load(Relaxed)),
+            receiver: cursor.receiver.lock().clone(),
         });
         positions.collect()
     }

@@ -6,6 +6,7 @@
 
 mod cursors;
 mod hub_events;
+mod lag;
 mod receivers;
 pub(super) mod trimming;
 

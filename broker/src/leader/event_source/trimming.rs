@@ -48,8 +48,5 @@ pub(in crate::leader) async fn trim(hub: &HubState, partition: &Partition) {
 }
 
 fn retention(settings: &HubSettings) -> Retention {
-    Retention {
-        age_ms: settings.events_retention_hours.saturating_mul(3_600_000),
-        bytes_max: settings.events_retention_bytes,
-    }
+    Retention { age_ms: settings.events_retention_ms(), bytes_max: settings.events_retention_bytes }
 }

@@ -27,7 +27,7 @@ use super::{Leader, run_blocking};
 use crate::clock;
 
 /// Event logs that one request measures at the same time.
-const BACKLOGS_AT_ONCE: usize = 16;
+pub(super) const BACKLOGS_AT_ONCE: usize = 16;
 
 /// Limits the threads that read the disk for people, so that devices do not notice them.
 static READS: Semaphore = Semaphore::const_new(2);
@@ -86,6 +86,7 @@ impl Inspector<'_> {
     pub(super) async fn positions(
         self,
         partition: Option<PartitionId>,
+        is_brief: bool,
     ) -> Result<Vec<Position>, HubError> {
         let streams = self.leader.facts().routes.load().all_streams();
         let mut positions = self.leader.state.cursors.positions();
@@ -96,6 +97,9 @@ impl Inspector<'_> {
                 && streams.contains(&position.stream)
                 && partition.is_none_or(|p| p == position.partition)
         });
+        if is_brief {
+            return Ok(positions);
+        }
         let measured = stream::iter(positions).map(|position| async move {
             let Position { partition, stream, next, .. } = position;
             let (log, oldest) =

@@ -1,8 +1,10 @@
 //! Previews of messages for people. No I/O.
 
+use std::collections::BTreeMap;
+
 use ironhub_api::replies::inspection::{BodyPreview, MessageContent, MessagePreview, Properties};
 use ironhub_domain::event::{AppProperty, D2cMessage, MessageKey, Origin};
-use ironhub_domain::routing::Routing;
+use ironhub_domain::routing::{Routing, dead_letter};
 use ironhub_domain::time::UnixMs;
 
 use crate::leader::delivery::Summary;
@@ -34,6 +36,9 @@ pub(super) fn write_message(
         source: origin.source.route_name().into(),
         device_id: origin.device.to_string(),
         message_id: message.system.message_id.clone(),
+        dead_letter_reason: dead_letter::read(message)
+            .map(|(_, reason)| reason.chars().take(limits.body_bytes).collect()),
+        numbers: BTreeMap::new(),
         content: Some(MessageContent {
             module_id: origin.module.as_ref().map(ToString::to_string),
             properties: write_properties(&message.properties, limits),
@@ -52,7 +57,7 @@ pub(super) fn write_summary(message: &Summary) -> MessagePreview {
         source: message.source.route_name().into(),
         device_id: message.device.to_string(),
         message_id: message.message_id.clone(),
-        content: None,
+        ..MessagePreview::default()
     }
 }
 

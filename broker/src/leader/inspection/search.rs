@@ -6,9 +6,9 @@ use ironhub_api::replies::Json;
 use ironhub_api::replies::inspection::MessagePreview;
 use ironhub_api::requests::inspection::{Search, SearchResult};
 use ironhub_domain::HubError;
-use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin, StartPosition};
+use ironhub_domain::event::{D2cMessage, Event, MessageKey, MessageSource, Origin, StartPosition};
 use ironhub_domain::ids::{DeviceId, PartitionId};
-use ironhub_domain::routing::Routing;
+use ironhub_domain::routing::{EndpointKind, Routing, dead_letter};
 use ironhub_domain::time::UnixMs;
 
 use super::preview::{self, SHORT};
@@ -29,17 +29,27 @@ impl Inspector<'_> {
     pub(in crate::leader) async fn find_messages(
         self,
         partition: PartitionId,
-        search: Search,
+        mut search: Search,
     ) -> Result<SearchResult, HubError> {
         let routes = self.leader.facts().routes.load_full();
-        let streams = routes.all_streams();
+        search.text.iter_mut().for_each(|text| text.make_ascii_lowercase());
+        let streams = search.stream.map_or_else(|| routes.all_streams(), |stream| vec![stream]);
         let readers =
             streams.into_iter().map(|stream| self.leader.state.open_reader(partition, stream));
         let readers = Vec::from_iter(readers);
+        // The log of a webhook keeps delivered events for some time.
+        let first = routes
+            .endpoint_streams()
+            .find(|(endpoint, stream)| {
+                Some(*stream) == search.stream && endpoint.kind != EndpointKind::EventLog
+            })
+            .map_or(0, |(_, stream)| self.leader.state.cursors.open(stream, "", partition).next());
         let tap = search.device.as_ref().and_then(|device| self.leader.facts().taps.find(device));
+        let tap = tap.filter(|_| search.stream.is_none());
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
         let is_wanted = |summary: &Summary| {
             summary.partition == partition
+                && !search.needs_logs()
                 && is_wanted(
                     &search,
                     &summary.device,
@@ -53,8 +63,13 @@ impl Inspector<'_> {
             let mut all = Matches::new();
             let mut complete_from = None;
             for reader in &readers {
-                let (matches, from) =
-                    search_log(reader, &search, routing, SEARCH_TIME / readers.len() as u32)?;
+                let (matches, from) = search_log(
+                    reader,
+                    first,
+                    &search,
+                    routing,
+                    SEARCH_TIME / readers.len() as u32,
+                )?;
                 add_new(&mut all, matches);
                 complete_from = complete_from.max(from);
             }
@@ -99,17 +114,36 @@ fn select(
     message: &D2cMessage,
     time: UnixMs,
 ) -> Option<(MessageKey, MessagePreview)> {
-    is_wanted(search, &origin.device, message.system.message_id.as_deref(), time).then(|| {
-        (
-            MessageKey::new(origin, message, time, routing),
-            preview::write_message(origin, message, time, routing, SHORT),
-        )
-    })
+    let failed_endpoint = dead_letter::read(message).map(|(endpoint, _)| endpoint);
+    let is_match = is_wanted(search, &origin.device, message.system.message_id.as_deref(), time)
+        && search.dead_letters_of.as_ref().is_none_or(|wanted| {
+            failed_endpoint.is_some_and(|name| name.eq_ignore_ascii_case(wanted))
+        })
+        && search.text.as_ref().is_none_or(|text| {
+            message.contains(text) || origin.device.as_str().to_ascii_lowercase().contains(text)
+        });
+    if !is_match {
+        return None;
+    }
+    let key = MessageKey::new(origin, message, time, routing);
+    if !search.wants_numbers {
+        return Some((key, preview::write_message(origin, message, time, routing, SHORT)));
+    }
+    // A dead letter would repeat its numbers at a later time.
+    if origin.source != MessageSource::Telemetry || failed_endpoint.is_some() {
+        return None;
+    }
+    let module = origin.module.as_ref().map(|module| format!("{module}/")).unwrap_or_default();
+    let numbers =
+        message.numbers().into_iter().map(|(path, value)| (format!("{module}{path}"), value));
+    let preview = MessagePreview { time, numbers: numbers.collect(), ..MessagePreview::default() };
+    (!preview.numbers.is_empty()).then_some((key, preview))
 }
 
-/// Returns the matches, and the time from which they are complete.
+/// Returns the matches from the event `first` on, and the time from which they are complete.
 fn search_log(
     reader: &EventReader,
+    first: u64,
     search: &Search,
     routing: &Routing,
     time_max: Duration,
@@ -119,8 +153,9 @@ fn search_log(
     let mut end = search.before.map_or(Ok(log.next_sequence), |time| find_time(reader, time))?;
     let mut step = search.max as u64;
     let mut matches = Matches::new();
-    while end > log.first_sequence {
-        let from = log.skip_gap_before(end).saturating_sub(step).max(log.first_sequence);
+    let first = first.max(log.first_sequence);
+    while end > first {
+        let from = log.skip_gap_before(end).saturating_sub(step).max(first);
         let mut oldest = None;
         visit(reader, from..end, |event| {
             oldest.get_or_insert(event.enqueued);
@@ -134,7 +169,7 @@ fn search_log(
         let complete = matches.iter().filter(|(key, _)| key.time >= complete_from).count();
         let has_advanced = search.before.is_none_or(|before| complete_from < before);
         let is_late = start.elapsed() >= time_max && has_advanced;
-        if end > log.first_sequence && (complete >= search.max || is_late) {
+        if end > first && (complete >= search.max || is_late) {
             return Ok((matches, Some(complete_from)));
         }
     }

@@ -42,8 +42,11 @@ impl Inspector<'_> {
             .map(|(_, stream, _)| self.leader.state.open_reader(partition, *stream));
         let readers = Vec::from_iter(readers);
         // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
-        let positions =
-            self.leader.call_nodes(|node| GetPositions { node, partition: Some(partition) });
+        let positions = self.leader.call_nodes(|node| GetPositions {
+            node,
+            partition: Some(partition),
+            is_brief: false,
+        });
         let NodeReplies { replies, missing } = positions.await;
         let positions: Vec<_> = replies.into_values().flatten().collect();
         let routes = self.leader.facts().routes.load_full();
@@ -106,10 +109,17 @@ impl Inspector<'_> {
 
     /// The health of an endpoint on all nodes; see [`Health::report`].
     pub(crate) async fn endpoint_health(self, name: &str) -> HealthReport {
+        HealthReport { last_response: None, ..self.health_with_response(name).await }
+    }
+
+    /// The same with the last response, which only owners may see: it can quote messages.
+    pub(crate) async fn health_with_response(self, name: &str) -> HealthReport {
         let request = |node| GetEndpointHealth { node, endpoint: name.to_owned() };
         let NodeReplies { replies, missing } = self.leader.call_nodes(request).await;
+        let routes = self.leader.facts().routes.load();
         HealthReport {
             missing_nodes: missing,
+            is_paused: routes.find(name).is_some_and(|(endpoint, _)| endpoint.kind.is_paused()),
             ..Health::report(name, &Vec::from_iter(replies.into_values()))
         }
     }

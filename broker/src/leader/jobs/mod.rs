@@ -1,6 +1,7 @@
 //! Jobs on many devices. The job is a document in the system partition, and the results for its targets are records in
 //! their partitions.
 
+mod registry;
 pub(super) mod transfers;
 
 use std::collections::BTreeMap;
@@ -12,12 +13,13 @@ use ironhub_domain::document::DocumentKind;
 use ironhub_domain::event::MessageSource;
 use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 use ironhub_domain::job::{
-    Job, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
+    Job, JobAction, JobEvent, JobId, JobRequest, JobStatistics, JobStatus, JobType, TwinJob, admit,
 };
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::partition::{Command, DeviceJobUpdate, JobCommand, JobRowsAction, Outcome};
 use ironhub_domain::query::{Source, Target};
 use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::version::ClusterVersion;
 use ironhub_domain::{HubError, json};
 
 use super::system::documents::read;
@@ -50,10 +52,21 @@ impl Jobs<'_> {
     /// `TooManyJobs`, `InvalidArgument` for an invalid condition.
     pub(crate) async fn create_job(self, request: JobRequest) -> Result<Job, HubError> {
         let target = Target::of_job(&request.query_condition)?;
-        if matches!(target, Target::All(Source::Jobs) | Target::Where(Source::Jobs, _)) {
-            return Err(HubError::InvalidArgument(
-                "the targets of a job must be devices or modules".into(),
-            ));
+        match (target, &request.action) {
+            (Target::Where(Source::Jobs, _), _) => {
+                self.leader
+                    .cluster_version()
+                    .require(ClusterVersion::V0_2, "a job for the results of another one")?;
+            }
+            (
+                Target::All(Source::Modules) | Target::Where(Source::Modules, _),
+                JobAction::ChangeDevice(_),
+            ) => {
+                return Err(HubError::InvalidArgument(
+                    "the targets of this job must be devices".into(),
+                ));
+            }
+            _ => {}
         }
         let now = clock::now();
         for expired in admit(&self.stored_jobs()?, &request.id, now)? {

@@ -83,6 +83,7 @@ impl AccessPath {
         let (name, other) = match key {
             IndexKey::Tag(names) => (index::tag(&names.join(".")), None),
             IndexKey::ConnectionState => (index::CONNECTION_STATE.to_owned(), Some("Disconnected")),
+            IndexKey::Trouble => (index::TROUBLE.to_owned(), None),
             IndexKey::Status if source == Source::Modules => return Self::Scan,
             IndexKey::Status => (index::STATUS.to_owned(), Some("enabled")),
         };

@@ -1,12 +1,14 @@
 //! A device or module as a row of a query result, with the records that were read for it.
 
+use std::sync::Arc;
+
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity, Presence};
 use ironhub_domain::ids::{IdentityId, PartitionId};
-use ironhub_domain::query::{Source, TwinRow};
+use ironhub_domain::query::{Datum, Row, Source, Step, TwinRow};
 use ironhub_domain::twin::Twin;
 
-use crate::leader::context::PartitionContext;
+use crate::leader::context::{Configurations, PartitionContext};
 use crate::partition::records;
 use ironhub_api::views::{DeviceView, TwinView};
 
@@ -16,16 +18,20 @@ pub(super) struct Parts {
     pub(super) twin: bool,
     pub(super) presence: bool,
     pub(super) c2d: bool,
+    /// The configurations of the hub, for `rollouts`.
+    pub(super) rollouts: bool,
 }
 
 impl Parts {
-    pub(super) const NONE: Self = Self { twin: false, presence: false, c2d: false };
-    pub(super) const ALL: Self = Self { twin: true, presence: true, c2d: true };
+    pub(super) const NONE: Self =
+        Self { twin: false, presence: false, c2d: false, rollouts: false };
+    pub(super) const ALL: Self = Self { twin: true, presence: true, c2d: true, rollouts: false };
 
     pub(super) fn add(&mut self, more: Self) {
         self.twin |= more.twin;
         self.presence |= more.presence;
         self.c2d |= more.c2d;
+        self.rollouts |= more.rollouts;
     }
 }
 
@@ -37,6 +43,7 @@ pub(super) struct DeviceRow {
     twin: Twin,
     presence: Presence,
     c2d: u32,
+    rollouts: Option<Arc<Configurations>>,
 }
 
 impl DeviceRow {
@@ -48,6 +55,7 @@ impl DeviceRow {
             twin: Twin::default(),
             presence: Presence::default(),
             c2d: 0,
+            rollouts: None,
         }
     }
 
@@ -100,6 +108,9 @@ impl DeviceRow {
         if wanted.presence && !self.loaded.presence {
             self.give_presence(records::presence(store, partition, &identity)?, context);
         }
+        if wanted.rollouts {
+            self.rollouts.get_or_insert_with(|| context.facts().configurations.load_full());
+        }
         if wanted.c2d && !self.loaded.c2d {
             let queue = records::c2d_queue(store, partition, &identity)?;
             self.c2d = u32::try_from(queue.entries.len()).unwrap_or(u32::MAX);
@@ -124,8 +135,7 @@ impl DeviceRow {
         self.loaded.presence = true;
     }
 
-    /// The row for conditions and columns. It contains only the records that were read.
-    pub(super) fn row(&self) -> TwinRow<'_> {
+    fn twin_row(&self) -> TwinRow<'_> {
         TwinRow {
             device: &self.device,
             module: self.module.as_ref(),
@@ -159,5 +169,17 @@ impl DeviceRow {
         let properties =
             json_bytes(&self.twin.desired.values) + json_bytes(&self.twin.reported.values);
         REST + json_bytes(&self.twin.tags) + 3 * properties
+    }
+}
+
+/// It has only the records that were read.
+impl Row for DeviceRow {
+    fn value(&self, path: &[Step]) -> Option<Datum<'_>> {
+        match path {
+            [Step::Name(root), Step::Name(id), Step::Name(member)] if root == "rollouts" => {
+                self.rollouts.as_ref()?.find(id)?.value(&self.twin_row(), member)
+            }
+            _ => self.twin_row().find(path),
+        }
     }
 }

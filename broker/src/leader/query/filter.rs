@@ -86,7 +86,7 @@ impl<'a> Filter<'a> {
         let mut met = Vec::new();
         for mut row in found {
             row.load(self.context, needed).map_err(hub_error)?;
-            if self.selection.is_met(&row.row()) {
+            if self.selection.is_met(row.as_ref()) {
                 met.push(row);
             }
         }
@@ -138,7 +138,7 @@ impl<'a> Filter<'a> {
             Candidate::Job(row) => self.selection.is_met(&**row),
             Candidate::Twin(row) => {
                 row.load(self.context, self.selection.parts()).map_err(hub_error)?;
-                let is_met = self.selection.is_met(&row.row());
+                let is_met = self.selection.is_met(row.as_ref());
                 if is_met {
                     row.load(self.context, self.sink.parts()).map_err(hub_error)?;
                 }

@@ -34,7 +34,7 @@ use ironhub_api::requests::reads::{
 };
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
-use ironhub_domain::query::{Aggregator, Plan, Query};
+use ironhub_domain::query::{Aggregator, Plan, Query, SortedPage, SortedRows};
 use ironhub_domain::twin::Object;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -131,6 +131,48 @@ impl Queries<'_> {
         Ok(QueryPage { item_type, rows, continuation })
     }
 
+    /// Returns one page of a sorted result. It reads all rows that meet the condition.
+    pub(crate) async fn sorted_page(
+        self,
+        policy: &str,
+        text: &str,
+        page: &SortedPage,
+    ) -> Result<SortedRows, HubError> {
+        self.collect_sorted(text, page, &Caller::of_service(self.limits.policies.acquire(policy)?))
+            .await
+    }
+
+    /// Like [`Self::sorted_page`], for the hub itself.
+    pub(crate) async fn sort(self, text: &str, page: &SortedPage) -> Result<SortedRows, HubError> {
+        self.leader
+            .repeat_after_split(|| async {
+                self.collect_sorted(text, page, &self.own_caller().await?).await
+            })
+            .await
+    }
+
+    async fn collect_sorted(
+        self,
+        text: &str,
+        page: &SortedPage,
+        caller: &Caller,
+    ) -> Result<SortedRows, HubError> {
+        page.check(&Query::parse(text)?)?;
+        let mut rows = SortedRows::default();
+        let add = |reply: ScanReply| {
+            rows.merge(page, reply.sorted.unwrap_or_default());
+            Ok(())
+        };
+        self.scan_all(
+            SelectionText::Query(text.to_owned()),
+            ScanOutput::Sorted(page.clone()),
+            caller,
+            add,
+        )
+        .await?;
+        Ok(rows)
+    }
+
     /// Returns up to `max` targets of a job in the order of the scan, starting after `after`, and the position at which to
     /// continue, or `None` at the end. The position remains valid after a restart.
     pub(crate) async fn targets(
@@ -165,10 +207,15 @@ impl Queries<'_> {
             let count = self.count(SelectionText::Query(text.to_owned())).await?;
             return Ok(count.min(query.top.unwrap_or(u64::MAX)));
         }
+        Ok(self.groups(text).await?.len() as u64)
+    }
+
+    /// The result of a query with aggregates, for the hub itself.
+    pub(crate) async fn groups(self, text: &str) -> Result<Vec<Object>, HubError> {
         self.leader
             .repeat_after_split(|| async {
-                let Some(groups) = query.aggregator() else { return Ok(0) };
-                Ok(self.collect_groups(text, groups, &self.own_caller().await?).await?.len() as u64)
+                let Some(groups) = Query::parse(text)?.aggregator() else { return Ok(Vec::new()) };
+                self.collect_groups(text, groups, &self.own_caller().await?).await
             })
             .await
     }

@@ -5,7 +5,9 @@ use ironhub_api::requests::reads::{PageLimits, ScanReply};
 use ironhub_api::views::QueryRow;
 use ironhub_domain::HubError;
 use ironhub_domain::json::memory::object_bytes;
-use ironhub_domain::query::{Aggregator, Query, Row, Select};
+use ironhub_domain::query::{
+    Aggregator, ColumnValue, Datum, Query, Row, Select, SortedPage, SortedRows, Step,
+};
 use ironhub_domain::twin::size::json_bytes;
 
 use super::access_path::Candidate;
@@ -74,7 +76,7 @@ impl RowSink for PageCollector {
             }
             (Select::Columns(_), candidate) => {
                 let columns = match &candidate {
-                    Candidate::Twin(found) => self.query.project(&found.row()),
+                    Candidate::Twin(found) => self.query.project(found.as_ref()),
                     Candidate::Job(row) => self.query.project(&**row),
                 };
                 let columns = columns?.unwrap_or_default();
@@ -84,6 +86,58 @@ impl RowSink for PageCollector {
             }
         };
         self.rows.push(row);
+        Ok(SinkStatus::Ready)
+    }
+}
+
+/// Collects the rows for a page of a sorted result.
+pub(super) struct SortedCollector {
+    query: Query,
+    output_parts: Parts,
+    /// The path of the column that decides.
+    path: Vec<Step>,
+    page: SortedPage,
+    rows: SortedRows,
+}
+
+impl SortedCollector {
+    /// Returns `None` if the query does not have the column.
+    pub(super) fn new(query: &Query, page: SortedPage) -> Option<Self> {
+        let Select::Columns(columns) = &query.select else { return None };
+        let ColumnValue::Path(path) =
+            &columns.iter().find(|column| column.name == page.column)?.value
+        else {
+            return None;
+        };
+        Some(Self {
+            query: query.clone(),
+            output_parts: output_parts(query),
+            path: path.steps.clone(),
+            page,
+            rows: SortedRows::default(),
+        })
+    }
+}
+
+impl From<SortedCollector> for ScanReply {
+    fn from(collector: SortedCollector) -> Self {
+        Self { sorted: Some(collector.rows), ..Self::default() }
+    }
+}
+
+impl RowSink for SortedCollector {
+    fn parts(&self) -> Parts {
+        self.output_parts
+    }
+
+    fn push(&mut self, row: Candidate) -> Result<SinkStatus, HubError> {
+        // The rows of jobs have no columns.
+        let Candidate::Twin(found) = row else { return Ok(SinkStatus::Ready) };
+        let value = found.value(&self.path).map(Datum::into_value);
+        let key = self.page.key(value.as_ref(), &found.identity());
+        if self.rows.admits(&self.page, &key) {
+            self.rows.add(&self.page, key, self.query.project(found.as_ref())?.unwrap_or_default());
+        }
         Ok(SinkStatus::Ready)
     }
 }
@@ -119,7 +173,7 @@ impl RowSink for GroupCollector {
 
     fn push(&mut self, row: Candidate) -> Result<SinkStatus, HubError> {
         match &row {
-            Candidate::Twin(found) => self.groups.add(&found.row())?,
+            Candidate::Twin(found) => self.groups.add(found.as_ref())?,
             Candidate::Job(row) => self.groups.add(&**row)?,
         }
         Ok(SinkStatus::Ready)

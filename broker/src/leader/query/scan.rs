@@ -15,7 +15,7 @@ use super::access_path::{AccessPath, Candidate};
 use super::count_plan::CountPlan;
 use super::device_row::Parts;
 use super::filter::Filter;
-use super::page::{GroupCollector, PageCollector};
+use super::page::{GroupCollector, PageCollector, SortedCollector};
 use super::selection::Selection;
 use super::steps::{CountSink, StepKind};
 use crate::leader::context::PartitionContext;
@@ -96,7 +96,14 @@ impl Queries<'_> {
                 let collector = PageCollector::new(query, limits, memory);
                 steps.run(scan, collector, kind).await
             }
-            (ScanOutput::Groups | ScanOutput::Rows(_), Selection::Target(_)) => Err(mismatch()),
+            (ScanOutput::Sorted(page), Selection::Query(query)) => {
+                let collector = SortedCollector::new(query, page).ok_or_else(mismatch)?;
+                steps.run(scan, collector, kind).await
+            }
+            (
+                ScanOutput::Groups | ScanOutput::Rows(_) | ScanOutput::Sorted(_),
+                Selection::Target(_),
+            ) => Err(mismatch()),
         }
     }
 

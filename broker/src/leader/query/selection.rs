@@ -101,9 +101,14 @@ fn of_path(path: &Path) -> Parts {
         Some("tags" | "properties" | "configurations" | "etag" | "version") => {
             Parts { twin: true, ..Parts::NONE }
         }
-        Some("connectionState" | "connectionStateUpdatedTime" | "lastActivityTime" | "modelId") => {
-            Parts { presence: true, ..Parts::NONE }
-        }
+        Some(
+            "connectionState"
+            | "connectionStateUpdatedTime"
+            | "lastActivityTime"
+            | "modelId"
+            | "trouble",
+        ) => Parts { presence: true, ..Parts::NONE },
+        Some("rollouts") => Parts { twin: true, presence: true, rollouts: true, c2d: false },
         Some("cloudToDeviceMessageCount") => Parts { c2d: true, ..Parts::NONE },
         Some(_) | None => Parts::NONE,
     }

@@ -2,6 +2,7 @@
 //! the codec of [`ironhub_api`].
 
 use bytes::Bytes;
+use ironhub_api::requests::inspection::StoredPositions;
 use ironhub_api::wire::{self, Value};
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::StoredConfiguration;
@@ -46,6 +47,14 @@ impl Body for StoredConfiguration {
 
     fn id(&self) -> &str {
         self.id.as_str()
+    }
+}
+
+impl Body for StoredPositions {
+    const KIND: DocumentKind = DocumentKind::Positions;
+
+    fn id(&self) -> &str {
+        &self.id
     }
 }
 

@@ -152,7 +152,10 @@ impl SystemRecords<'_> {
     /// Also returns whether all nodes have answered, and each group that they remember has a receiver.
     async fn list_readers(self) -> (Readers, bool) {
         let endpoints = self.leader.inspector().list_endpoints();
-        let nodes = self.leader.call_nodes(|node| GetPositions { node, partition: None }).await;
+        let nodes = self
+            .leader
+            .call_nodes(|node| GetPositions { node, partition: None, is_brief: true })
+            .await;
         let mut reading = Readers::new();
         // The hub's own deliveries have no group, and find new partitions themselves.
         for position in

@@ -26,7 +26,8 @@ impl SystemRecords<'_> {
         let outcome = self.leader.system()?.partition.change(command).await?;
         match command {
             Command::PutDocument { kind, .. } | Command::DeleteDocument { kind, .. }
-                if matches!(kind, DocumentKind::Job | DocumentKind::Transfer) => {}
+                if kind.is_informational()
+                    || matches!(kind, DocumentKind::Job | DocumentKind::Transfer) => {}
             _ => self.leader.spread_facts().await?,
         }
         Ok(outcome)

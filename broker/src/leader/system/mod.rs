@@ -1,5 +1,6 @@
 //! The leader of the system partition, which does everything that exists once in a hub.
 
+mod changes;
 pub(super) mod documents;
 mod doubling;
 pub(super) mod hub;
@@ -15,10 +16,10 @@ use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
-use super::configurations::Counts;
+use super::configurations::{Counts, RecentCounts};
 use super::{HubState, Leader};
 use crate::partition::Partition;
 use notices::NoticeQueues;
@@ -35,12 +36,17 @@ pub(crate) struct SystemScope {
     pub(super) leases: parking_lot::Mutex<BTreeMap<NodeId, Instant>>,
     pub(super) notices: NoticeQueues,
     pub(super) counts: Counts,
+    pub(super) rollouts: RecentCounts,
+    /// The size of the changes that were stored in this term.
+    change_bytes: watch::Sender<usize>,
     /// Locked while a job event is stored, so that no event is stored twice.
     pub(super) job_events: Mutex<()>,
     /// Locked while an import or export is created, because only one may run at a time.
     pub(super) transfers: Mutex<()>,
     /// Locked while a gateway gets a parent.
     pub(super) hierarchy: Mutex<()>,
+    /// Locked while the positions of consumer groups are stored.
+    pub(super) positions: Mutex<()>,
     /// Locked while the layout of the partitions changes.
     layout: Mutex<()>,
 }
@@ -54,9 +60,12 @@ impl SystemScope {
             leases: Default::default(),
             notices: NoticeQueues::new(state),
             counts: Counts::default(),
+            rollouts: RecentCounts::default(),
+            change_bytes: watch::Sender::new(0),
             job_events: Mutex::default(),
             transfers: Mutex::default(),
             hierarchy: Mutex::default(),
+            positions: Mutex::default(),
             layout: Mutex::default(),
         })
     }
@@ -92,7 +101,11 @@ impl Leader {
         tokio::join!(
             forget,
             self.configurator().keep_rolled_out(),
-            self.system_records().follow_doublings()
+            self.configurator().follow_plans(),
+            self.system_records().trim_changes(),
+            self.system_records().follow_doublings(),
+            self.event_logs().keep_positions(),
+            self.devices().measure_troubles(),
         );
     }
 

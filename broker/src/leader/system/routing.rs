@@ -142,9 +142,11 @@ impl SystemRecords<'_> {
                 (StoredRouting::read(document)?, PutMode::Update(unchanged))
             }
         };
-        routing.keep_secrets(&Routing::from_json(&stored.routing)?);
+        let current = Routing::from_json(&stored.routing)?;
+        routing.keep_secrets(&current);
         let stored = stored.with_routing(&routing);
         stored.routes(&routing, self.leader.state.facts().hub_name())?;
+        self.leader.endpoints().check_addresses(&current, &routing).await?;
         let document = self.put_stored(&stored, mode).await?;
         // The change is stored. A later change of a leader repeats this.
         let _ = self.forget_retired().await;

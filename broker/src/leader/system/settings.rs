@@ -48,6 +48,11 @@ impl SystemRecords<'_> {
             if updated == settings {
                 return Ok((settings, etag));
             }
+            for changed in settings.differences(&updated) {
+                self.leader
+                    .cluster_version()
+                    .require(changed.setting.since, changed.setting.key)?;
+            }
             let mode = PutMode::Update(IfMatch::Tags(vec![etag]));
             let body = updated.to_json().to_string().into();
             let put =

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ironhub_api::replies::Json;
+use ironhub_api::replies::changes::HubChange;
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
-use ironhub_api::replies::status::{HubChange, Monitoring, NodeEvent, StatusHistory};
+use ironhub_api::replies::status::{Monitoring, NodeEvent, StatusHistory};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::monitor::{
@@ -18,7 +19,6 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::changes::{self, CHANGES_MAX};
 use crate::clock;
 use crate::links::NodeReplies;
 use crate::node::cluster::Cluster;
@@ -54,6 +54,7 @@ pub(crate) struct MonitorReport {
     figures: Figures,
     problems: Vec<Problem>,
     resources: Resources,
+    /// Always empty. Version 0.1 requires it.
     changes: Vec<HubChange>,
     events: Vec<NodeEvent>,
 }
@@ -69,7 +70,7 @@ impl NodeMonitor {
     pub(crate) fn report(&self, is_brief: bool) -> MonitorReport {
         let Observations { last_read, monitor, events, .. } = &mut *self.observations.lock();
         if last_read.is_none_or(|time| time.elapsed() >= FRESH_TIME) {
-            monitor.observe(Samples::parse(&self.metrics.render(), clock::now()));
+            monitor.observe(Samples::parse(&crate::metrics::render(&self.metrics), clock::now()));
             *last_read = Some(Instant::now());
         }
         let figures = monitor.figures();
@@ -80,7 +81,7 @@ impl NodeMonitor {
             figures,
             problems: monitor.problems(),
             resources: monitor.resources(),
-            changes: changes::read(),
+            changes: Vec::new(),
             events: events.clone().into(),
         }
     }
@@ -137,17 +138,12 @@ pub(crate) async fn read_status(cluster: &Cluster) -> Result<Monitoring, HubErro
     cluster.monitor().follow_nodes(cluster.node_states());
     let NodeReplies { replies, missing } =
         cluster.call_all(ReadMonitor { is_brief: false }).await?;
-    let mut changes: Vec<_> =
-        replies.values().flat_map(|Json(report)| report.changes.clone()).collect();
-    changes.sort_by_key(|change| std::cmp::Reverse(change.time));
-    changes.truncate(CHANGES_MAX);
     // All nodes see the same events. The one that has run longest knows most of them.
     let oldest = replies.values().min_by_key(|Json(report)| report.resources.start_time);
     Ok(Monitoring {
         problems: merge_problems(&replies, &status),
         figures: sum_figures(&replies).into(),
         cluster: status.with_details(|node| Some(replies.get(&node)?.0.resources.clone())),
-        changes,
         events: oldest.map(|Json(report)| report.events.clone()).unwrap_or_default(),
         missing_nodes: missing,
     })

@@ -27,6 +27,7 @@ use crate::frontends::http::{HubKey, KeyStep};
 use crate::leader::new_key;
 use crate::leader::system::stored_settings;
 use crate::net::certificates::renewal::{self, Renewal};
+use crate::net::x509;
 use crate::partition::{Partition, records};
 use crate::{clock, metrics};
 use shared_files::{JOIN_TOKEN, KEY_AGES, OLD_JOIN_TOKEN, SharedFiles};
@@ -149,6 +150,27 @@ impl Keyring {
         Ok(keys)
     }
 
+    /// The end of an authority's certificate. `ca.pem` has several, of which the first one to end counts.
+    fn find_expiry(&self, name: &str) -> Option<UnixMs> {
+        let pem = match HubKey::ALL.into_iter().find(|key| key.name() == name)? {
+            HubKey::HubAuthority => secrets::text(&self.data_dir, "ca.pem").ok()?,
+            HubKey::NodeAuthority => {
+                secrets::authorities(&self.data_dir).ok()?.first()?.certificate.clone()
+            }
+            HubKey::DeviceAuthority => {
+                let document =
+                    records::documents(&*self.store, DocumentKind::DeviceAuthority).ok()?.pop()?;
+                let authority: DeviceAuthority = wire::decode(document.body).ok()?;
+                return Some(x509::describe(&authority.certificate)?.not_after);
+            }
+            HubKey::JoinToken | HubKey::Storage => return None,
+        };
+        let certificates = pem
+            .split_inclusive("-----END CERTIFICATE-----")
+            .filter_map(|one| x509::parse_enrolled(one).ok());
+        certificates.map(|certificate| certificate.not_after).min()
+    }
+
     fn key_ages(&self) -> anyhow::Result<Option<Ages>> {
         let text = secrets::text(&self.data_dir, KEY_AGES)?;
         (!text.is_empty()).then(|| serde_json::from_str(&text).context(KEY_AGES)).transpose()
@@ -187,7 +209,17 @@ impl Keyring {
         for KnownKey { name, fingerprint, is_old } in self.known_keys()? {
             let created = ages.get(&fingerprint).copied().map(UnixMs);
             let Some(new) = keys.last_mut().filter(|last| is_old && last.name == name) else {
-                keys.push(KeyStatus { name, created, ..KeyStatus::default() });
+                let expires = self.find_expiry(&name);
+                let certificates = (name == HubKey::HubAuthority.name())
+                    .then(|| secrets::text(&self.data_dir, "ca.pem"))
+                    .transpose()?;
+                keys.push(KeyStatus {
+                    name,
+                    created,
+                    expires,
+                    certificates,
+                    ..KeyStatus::default()
+                });
                 continue;
             };
             let old = new.old.insert(OldKey { created, ..OldKey::default() });

@@ -32,6 +32,7 @@ fn note(device: &str, connected: bool, sequence: u64) -> Command {
         sequence,
         model_id: Some("dtmi:m;1".into()),
         login_received: Some(ironhub_domain::time::HubTime::at(2)),
+        trouble: None,
     };
     Command::UpdatePresence { identity: identity(device), presence }
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use ironhub_api::records;
+use ironhub_api::requests::inspection::StoredPositions;
 use ironhub_api::wire::Schema;
 use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::job::Job;
@@ -40,6 +41,7 @@ fn build_schema() -> Schema {
     schema.add_root::<Registration>("body of a registration document");
     schema.add_root::<LinkedHub>("body of a linked hub document");
     schema.add_root::<DeviceAuthority>("body of the device authority document");
+    schema.add_root::<StoredPositions>("body of a positions document");
     schema.add_root::<Continuation>("continuation token");
     schema.add_root::<crate::node::backup::format::BackupEntry>("entry of a backup");
     describe_calls(&mut schema);

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::{join_all, ready};
 use futures_util::{StreamExt, stream};
 use ironhub_api::requests::tasks::{
-    AddTargets, CallMethodOfJob, ChangeJob, CountJob, FindTargets, ListUnfinished, ReadJob,
-    UpdateDeviceJob, UpdateJobRows, UpdateTwinOfJob,
+    AddTargets, CallMethodOfJob, ChangeDeviceOfJob, ChangeJob, CountJob, FindTargets,
+    ListUnfinished, ReadJob, UpdateDeviceJob, UpdateJobRows, UpdateTwinOfJob,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{IdentityId, PartitionId};
@@ -186,7 +186,7 @@ async fn update_row(
 /// Processes the unfinished targets of one partition once.
 async fn pass(router: &Router, job: &Job, partition: PartitionId, stopped: &watch::Receiver<bool>) {
     let at_once = match &job.action {
-        JobAction::UpdateTwin(_) => TWINS_UNDER_WAY_MAX,
+        JobAction::UpdateTwin(_) | JobAction::ChangeDevice(_) => TWINS_UNDER_WAY_MAX,
         JobAction::DeviceMethod(_) => METHODS_UNDER_WAY_MAX,
     };
     let at_once = (at_once / router.partitions().max(1) as usize).max(1);
@@ -212,6 +212,10 @@ async fn pass(router: &Router, job: &Job, partition: PartitionId, stopped: &watc
                     let twin = twin.clone();
                     let identity = identity.clone();
                     router.call(UpdateTwinOfJob { job, identity, twin }).await
+                }
+                JobAction::ChangeDevice(change) => {
+                    let (job, identity) = (job.id.clone(), identity.clone());
+router.call(ChangeDeviceOfJob { job, identity, change: change.clone() }).await
                 }
                 JobAction::DeviceMethod(call) => {
                     call_method(router, &job.id, &identity, call, stopped).await

@@ -225,15 +225,26 @@ groups:
           summary: The hub {{ $labels.job }} refuses connections ({{ $labels.reason }})
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/connections-refused.md
       - alert: IronhubLoginsRefused
-        # The metric of accepted logins does not exist before the first one.
-        expr: |
-          sum by (job, protocol) (rate(ironhub_connects_refused_total[5m]))
-            / sum by (job, protocol) (rate({__name__=~"ironhub_connects_total|ironhub_connects_refused_total"}[5m])) > 0.2
+        # Each fleet has a few broken devices, and they cause most attempts. So this counts devices.
+        expr: max by (job) (ironhub_devices_refused_ratio) > 0.1 and max by (job) (ironhub_devices_refused) >= 5
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The hub {{ $labels.job }} refuses {{ $value | humanizePercentage }} of the logins over {{ $labels.protocol }}
+          summary: The hub {{ $labels.job }} refuses {{ $value | humanizePercentage }} of the devices that try to log in
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/logins-refused.md
+      - alert: IronhubDevicesRateLimited
+        expr: sum by (job) (rate(ironhub_d2c_rate_limited_total[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Devices of {{ $labels.job }} send more than their limit
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/devices-rate-limited.md
+      - alert: IronhubRolloutHalted
+        expr: max by (job, rollout) (max_over_time(ironhub_rollout_halted[1m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The rollout {{ $labels.rollout }} of {{ $labels.job }} has halted, because too many devices have failed
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/rollout-halted.md
       - alert: IronhubTelemetryRefused
         expr: |
           sum by (job, error) (rate(ironhub_d2c_refused_total[5m]))
@@ -253,6 +264,22 @@ groups:
           summary: The endpoint {{ $labels.endpoint }} of {{ $labels.job }} accepts no messages
           description: Messages for the endpoint wait in the hub until their retention ends.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/endpoint-failing.md
+      - alert: IronhubEndpointPaused
+        expr: sum by (job, endpoint) (ironhub_routing_backlog) > 0 and max by (job, endpoint) (ironhub_routing_paused) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: The endpoint {{ $labels.endpoint }} of {{ $labels.job }} is paused, and {{ $value }} messages wait
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/endpoint-paused.md
+      - alert: IronhubConsumerBehind
+        # The limit is the setting events.max_lag_seconds. The range bridges a change of the system leader.
+        expr: max by (job, log, group) (max_over_time(ironhub_consumer_behind[1m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The consumer group {{ $labels.group }} of {{ $labels.job }} is behind in the event log {{ $labels.log }}
+          description: Its events expire unread at the end of the retention time.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/consumer-behind.md
       - alert: IronhubMessagesDropped
         expr: sum by (job, endpoint) (increase(ironhub_routing_dropped_total[10m])) > 0
         labels: {severity: critical}

@@ -6,6 +6,7 @@ mod model;
 mod records;
 mod requests;
 mod resolving;
+mod stages;
 
 use serde_json::Value;
 

@@ -66,6 +66,8 @@ fn contenders<'a>(
             settings,
             is_deployment: false,
             needs_deployment: false,
+            restores: false,
+            is_stopped: false,
         })
         .collect()
 }

@@ -11,7 +11,7 @@ fn sets(name: &str, priority: u32, created: u64, desired: Value) -> PreparedConf
     let paths: Object =
         desired.map(|(key, value)| (format!("properties.desired.{key}"), value)).collect();
     let content = Content::parse(object(json!({"deviceContent": paths}))).unwrap();
-    PreparedConfiguration::new(id(name), priority, UnixMs(created), &content)
+    PreparedConfiguration::new(id(name), priority, UnixMs(created), &content, false)
 }
 
 /// The twin of a device.
@@ -195,7 +195,13 @@ fn empty_objects_are_removed() {
 /// A deployment with this content for the module `m` and the runtime.
 fn deploys(name: &str, priority: u32, content: Value) -> PreparedConfiguration {
     let content = object(json!({"modulesContent": {"m": content, "$edgeAgent": content}}));
-    PreparedConfiguration::new(id(name), priority, UnixMs(1), &Content::parse(content).unwrap())
+    PreparedConfiguration::new(
+        id(name),
+        priority,
+        UnixMs(1),
+        &Content::parse(content).unwrap(),
+        false,
+    )
 }
 
 fn module(name: &str) -> IdentityId {
@@ -304,4 +310,55 @@ fn unchangeable_twin_keeps_its_settings() {
     device.check(json!({"a": 1}), &[("first", "Applied", &["a"]), ("second", "Targeted", &[])]);
     device.apply(&[&second]);
     device.check(json!({"a": 2}), &[("second", "Applied", &["a"])]);
+}
+
+fn sets_with_plan(name: &str, created: u64, desired: Value) -> PreparedConfiguration {
+    let mut prepared = sets(name, 0, created, desired);
+    prepared.restores = true;
+    prepared
+}
+
+#[test]
+fn a_configuration_with_a_plan_gives_the_earlier_values_back() {
+    let shapes = [
+        json!({}),
+        json!({"fw": 1}),
+        json!({"fw": 2}),
+        json!({"fw": {"v": 1, "own": 1}}),
+        json!({"fw": {"v": 2, "url": {"a": 1}}}),
+    ];
+    for (before, content) in
+        shapes.iter().flat_map(|before| shapes.iter().map(move |content| (before, content)))
+    {
+        let mut device = Device::new(before.clone());
+        device.apply(&[&sets_with_plan("a", 1, content.clone())]);
+        device.apply(&[]);
+        device.check(before.clone(), &[]);
+    }
+}
+
+#[test]
+fn rollouts_that_follow_each_other_go_back_one_by_one() {
+    let [two, three] = [2, 3]
+        .map(|version| sets_with_plan(&format!("v{version}"), version, json!({"fw": version})));
+    for (remaining, versions) in [(&two, [2, 3, 2, 1]), (&three, [2, 3, 3, 2])] {
+        let mut device = Device::new(json!({"fw": 1}));
+        let steps: [&[_]; 4] = [&[&two], &[&two, &three], &[remaining], &[]];
+        for (configurations, version) in steps.into_iter().zip(versions) {
+            device.apply(configurations);
+            assert_eq!(device.desired["fw"], version);
+        }
+    }
+}
+
+#[test]
+fn a_rollback_does_not_bring_the_values_of_a_halted_rollout_back() {
+    let mut halted = sets_with_plan("bad", 1, json!({"fw": 2}));
+    halted.is_stopped = true;
+    let fix = sets_with_plan("fix", 2, json!({"fw": 3}));
+    let mut device = Device::new(json!({"fw": 1}));
+    for configurations in [&[&halted][..], &[&halted, &fix], &[&fix], &[]] {
+        device.apply(configurations);
+    }
+    device.check(json!({"fw": 1}), &[]);
 }

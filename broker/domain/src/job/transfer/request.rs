@@ -135,7 +135,7 @@ impl TransferRequest {
                 blob: read_blob(&body, "inputBlobName", DEVICES_BLOB)?,
                 output: read_container(&body, "outputBlobContainerUri")?,
             },
-            Some(JobType::UpdateTwin | JobType::DeviceMethod) | None => {
+            Some(_) | None => {
                 return refuse("type must be export or import");
             }
         };

@@ -23,7 +23,8 @@ pub(in crate::partition) fn put<R: Records>(
     }
     check_size(document.body.len(), DOCUMENT_BYTES_MAX).map_err(Refused)?;
     let existing = records.document(kind, &document.id)?;
-    let count = records.count_documents(kind, "")?;
+    // Counting can read all documents of the kind.
+    let count = if kind.max() == usize::MAX { 0 } else { records.count_documents(kind, "")? };
     check_put(kind, &document.id, existing.as_ref(), mode, count).map_err(Refused)?;
     records.put_document(kind, &document);
     update_counts(kind, existing.as_ref(), Some(&document), records)?;

@@ -82,6 +82,7 @@ fn update_device_job<R: Records>(
     };
     let changed = match update {
         DeviceJobUpdate::Start => row.start(now),
+        DeviceJobUpdate::Complete => row.finish(Ok(None), now),
         DeviceJobUpdate::Finish(result) => row.finish(result.map(Some), now),
     };
     if changed {

@@ -6,7 +6,7 @@ mod statement;
 use super::error::QueryError;
 use super::lexer::{Kind, Token, tokens};
 use super::names::Dialect;
-use super::{Expression, Query, Source};
+use super::{Expression, Plan, Query, Source};
 use crate::error::truncate;
 use crate::limits::{QUERY_CHARS_MAX, QUERY_DEPTH_MAX};
 
@@ -35,8 +35,16 @@ pub(super) fn target(text: &str) -> Result<(Source, Option<Expression>), QueryEr
     if parser.take_word("FROM") {
         let position = parser.position();
         source = parser.source()?;
-        if source == Source::Jobs {
-            return refuse(position, "devices.jobs cannot contain targets");
+        // A job can be for some results of another one, such as its failures.
+        let names_job = || {
+            query(&format!("SELECT * {text}"))
+                .is_ok_and(|query| matches!(query.plan(&[]), Plan::Jobs(_)))
+        };
+        if source == Source::Jobs && !names_job() {
+            return refuse(
+                position,
+                "devices.jobs cannot contain targets without a condition on jobId",
+            );
         }
         if *parser.kind() == Kind::End {
             return Ok((source, None));

@@ -199,7 +199,10 @@ fn targets_are_parsed() {
         assert_eq!(shown(Target::of_configuration(text)), configuration, "{text}");
     }
     for (text, expected) in [
-        ("FROM devices.jobs WHERE true", "at character 6: devices.jobs cannot contain targets"),
+        (
+            "FROM devices.jobs WHERE true",
+            "at character 6: devices.jobs cannot contain targets without a condition on jobId",
+        ),
         ("tags.b=", "at character 8: expected an expression, found end of text"),
         ("FROM devices x", "at character 14: expected WHERE, found x"),
     ] {

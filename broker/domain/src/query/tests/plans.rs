@@ -19,6 +19,7 @@ fn shown(plan: &Plan) -> String {
         }
         Plan::Index(IndexKey::Status, values) => format!("status {}", list(values)),
         Plan::Index(IndexKey::ConnectionState, values) => format!("connection {}", list(values)),
+        Plan::Index(IndexKey::Trouble, values) => format!("trouble {}", list(values)),
         Plan::Scan => "scan".to_owned(),
     }
 }
@@ -127,7 +128,7 @@ fn is_inside(plan: &Plan, row: &Value) -> bool {
     match plan {
         Plan::Scan => true,
         Plan::Devices(ids) => ids.iter().any(|id| row["deviceId"] == id.as_str()),
-        Plan::Jobs(_) => false,
+        Plan::Jobs(_) | Plan::Index(IndexKey::Trouble, _) => false,
         Plan::Index(IndexKey::Status, values) => at("/status", values),
         Plan::Index(IndexKey::ConnectionState, values) => at("/connectionState", values),
         Plan::Index(IndexKey::Tag(names), values) => {

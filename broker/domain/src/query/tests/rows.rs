@@ -38,7 +38,8 @@ fn row<'a>(device: &'a DeviceIdentity, presence: &'a Presence, twin: &'a Twin) -
 
 fn configurations() -> Assignments {
     let status = AssignmentStatus::Applied;
-    let applied = Assignment { status, owned: Vec::new(), stays: false };
+    let applied =
+        Assignment { status, owned: Vec::new(), stays: false, replaced: Default::default() };
     Assignments([(ConfigurationId::new("cfg-1").unwrap(), applied)].into())
 }
 

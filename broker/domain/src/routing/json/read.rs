@@ -12,10 +12,8 @@ use crate::routing::{
     Route, Routing, Storage, Webhook,
 };
 
-/// Default retry settings of a webhook. All delays together are about 35 minutes, and less than an hour if every
-/// request times out. Further events of the partition wait for this time.
+/// Default retry settings of a webhook. Further events of the partition wait behind a failing one.
 const TIMEOUT_SECONDS: u64 = 30;
-const ATTEMPTS: u64 = 20;
 const PAUSE_SECONDS: u64 = 1;
 const PAUSE_SECONDS_MAX: u64 = 180;
 
@@ -239,6 +237,7 @@ fn read_webhook(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
             "retryDelayInSeconds",
             "maxRetryDelayInSeconds",
             "deadLetterEndpointName",
+            "isPaused",
         ],
     )?;
     let pause_seconds = fields.number("retryDelayInSeconds")?.unwrap_or(PAUSE_SECONDS);
@@ -248,10 +247,11 @@ fn read_webhook(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
         secret: fields.required_text("secret")?,
         headers: fields.text_map("headers")?,
         timeout_seconds: fields.number("timeoutInSeconds")?.unwrap_or(TIMEOUT_SECONDS),
-        attempts: fields.number("maxDeliveryCount")?.unwrap_or(ATTEMPTS),
+        attempts: fields.number("maxDeliveryCount")?,
         pause_seconds,
         pause_seconds_max: fields.number("maxRetryDelayInSeconds")?.unwrap_or(longest),
         dead_letters: fields.text("deadLetterEndpointName")?,
+        is_paused: fields.flag("isPaused")?.unwrap_or(false),
     }))
 }
 
@@ -270,6 +270,7 @@ fn read_storage(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
             "fileNameFormat",
             "batchFrequencyInSeconds",
             "maxChunkSizeInBytes",
+            "isPaused",
             "authenticationType",
         ],
     )?;
@@ -296,5 +297,6 @@ fn read_storage(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
         batch_seconds: fields.number("batchFrequencyInSeconds")?.unwrap_or(BATCH_SECONDS),
         batch_bytes: fields.number("maxChunkSizeInBytes")?.unwrap_or(BATCH_BYTES),
         encoding,
+        is_paused: fields.flag("isPaused")?.unwrap_or(false),
     }))
 }

@@ -114,7 +114,7 @@ fn missing_members_have_defaults() {
             }],
             "webhooks": [{
                 "name": "h", "url": "http://localhost:8080", "secret": "0123456789abcdef", "timeoutInSeconds": 30,
-                "maxDeliveryCount": 20, "retryDelayInSeconds": 1, "maxRetryDelayInSeconds": 180,
+                "retryDelayInSeconds": 1, "maxRetryDelayInSeconds": 180,
             }],
         })
     );

@@ -458,7 +458,8 @@ impl Device {
             incoming.settle(&state, connection);
             return 0;
         }
-        self.telemetry.add(messages, incoming)
+        let limit = self.session().map(|session| session.rate_limit()).unwrap_or_default();
+        self.telemetry.add(messages, incoming, limit)
     }
 
     fn reject(&self, incoming: IncomingDelivery, error: Error, connection: &mut Connection) {

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use ironhub_domain::HubError;
+use ironhub_domain::device::rate_limit::Volume;
 use ironhub_domain::error::ErrorClass;
 use ironhub_domain::event::D2cMessage;
 use ironhub_wire::amqp::{Connection, DeliveryState, Error, LinkId, condition};
@@ -26,6 +27,11 @@ const BATCH_BYTES: usize = 256 * 1024;
 /// Time for which a batch is sent again to a busy device actor before its messages are released. It is long, because
 /// devices that exceed their share of a nearly full disk wait here.
 const BUSY_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// In a hub with a rate limit, a device whose oldest message has waited for this time may hold only [`THROTTLED_BYTES_MAX`]. Its further
+/// messages are refused, because the other devices of its connection would wait behind them.
+const THROTTLE_AFTER: Duration = Duration::from_secs(2);
+const THROTTLED_BYTES_MAX: usize = 32 * 1024;
 
 /// A delivery from the client that is not settled yet.
 #[derive(Clone, Copy, Debug)]
@@ -52,12 +58,15 @@ struct Batch {
     messages: Vec<D2cMessage>,
     incoming: Vec<IncomingDelivery>,
     bytes: usize,
+    /// See [`THROTTLE_AFTER`].
+    throttle_at: Option<Instant>,
 }
 
 struct SentBatch {
     reply: oneshot::Receiver<D2cReply>,
     incoming: Vec<IncomingDelivery>,
     bytes: usize,
+    throttle_at: Option<Instant>,
 }
 
 /// Uses no memory while it is empty.
@@ -71,16 +80,32 @@ pub(super) struct TelemetryQueue {
 }
 
 impl TelemetryQueue {
-    /// Adds the messages of one delivery and returns their size in memory.
-    pub(super) fn add(&mut self, messages: Vec<D2cMessage>, incoming: IncomingDelivery) -> usize {
+    /// Adds the messages of one delivery and returns their size in memory. `limit` is the rate limit of the device.
+    pub(super) fn add(
+        &mut self,
+        messages: Vec<D2cMessage>,
+        incoming: IncomingDelivery,
+        limit: Volume,
+    ) -> usize {
         let bytes = messages.iter().map(footprint).sum();
         match self.queued.back_mut() {
-            Some(batch) if batch.bytes + bytes <= BATCH_BYTES => {
+            Some(batch)
+                if batch.bytes + bytes <= BATCH_BYTES
+                    && !limit.ends_batch(batch.messages.len(), batch.bytes) =>
+            {
                 batch.messages.extend(messages);
                 batch.incoming.push(incoming);
                 batch.bytes += bytes;
             }
-            _ => self.queued.push_back(Batch { messages, incoming: vec![incoming], bytes }),
+            _ => {
+                let throttle_at = (!limit.is_zero()).then(|| Instant::now() + THROTTLE_AFTER);
+                self.queued.push_back(Batch {
+                    messages,
+                    incoming: vec![incoming],
+                    bytes,
+                    throttle_at,
+                });
+            }
         }
         bytes
     }
@@ -91,9 +116,17 @@ impl TelemetryQueue {
             + self.in_flight.iter().map(|batch| batch.bytes).sum::<usize>()
     }
 
-    /// When to send to a busy device actor again.
+    /// When to send to a busy device actor again, or to refuse messages.
     pub(super) fn retry_at(&self) -> Option<Instant> {
-        self.busy.as_ref().map(|busy| busy.retry_at())
+        self.busy.iter().map(|busy| busy.retry_at()).chain(self.throttle_at()).min()
+    }
+
+    /// When the newest batch must be refused. The oldest one always stays.
+    fn throttle_at(&self) -> Option<Instant> {
+        let first_queued = self.queued.front()?.throttle_at;
+        let oldest = self.in_flight.front().map_or(first_queued, |batch| batch.throttle_at)?;
+        (self.in_flight.len() + self.queued.len() > 1 && self.bytes() > THROTTLED_BYTES_MAX)
+            .then_some(oldest)
     }
 
     /// Settles stored messages and sends new batches. Returns the number of bytes that were freed.
@@ -112,6 +145,12 @@ impl TelemetryQueue {
             if !settled && !sent {
                 break;
             }
+        }
+        while self.throttle_at().is_some_and(|time| time <= now)
+            && let Some(batch) = self.queued.pop_back()
+        {
+            let state = outcome(&HubError::Busy);
+            batch.incoming.iter().for_each(|incoming| incoming.settle(&state, connection));
         }
         if self.in_flight.is_empty() {
             self.in_flight = VecDeque::new();
@@ -169,16 +208,16 @@ impl TelemetryQueue {
         }
         let mut any = false;
         while self.in_flight.len() < BATCHES_MAX
-            && let Some(Batch { messages, incoming, bytes }) = self.queued.pop_front()
+            && let Some(Batch { messages, incoming, bytes, throttle_at }) = self.queued.pop_front()
         {
             match session.send_d2c(messages) {
                 Ok(reply) => {
                     self.busy = None;
-                    self.in_flight.push_back(SentBatch { reply, incoming, bytes });
+                    self.in_flight.push_back(SentBatch { reply, incoming, bytes, throttle_at });
                     any = true;
                 }
                 Err((error, messages)) => {
-                    let batch = Batch { messages, incoming, bytes };
+                    let batch = Batch { messages, incoming, bytes, throttle_at };
                     if self.keep(batch, &error, connection, now) {
                         break;
                     }

@@ -10,12 +10,14 @@
 //! Events are read only if the client has granted credit and has read the previous output. A slow client therefore uses
 //! the memory of at most one read. Transfers are pre-settled, because some clients never settle (service-protocols.md 4.4).
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
+use ironhub_api::replies::event_logs::UNTRACKED;
 use ironhub_domain::HubError;
 use ironhub_domain::event::Event;
 use ironhub_domain::ids::PartitionId;
@@ -59,6 +61,9 @@ const LAG_TIME: Duration = Duration::from_secs(1);
 const RETRY_TIME: Duration = Duration::from_millis(100);
 const RUNTIME_METRIC: &str = "com.microsoft:enable-receiver-runtime-metric";
 
+/// Longest part of a receiver's name that the status shows.
+const NAME_CHARS_MAX: usize = 64;
+
 /// An event receiver.
 pub(crate) struct Receiver {
     /// The attach of the client and the reply, until it is sent.
@@ -71,6 +76,8 @@ pub(crate) struct Receiver {
     next: u64,
     /// Tells the console how far the consumer group has read.
     cursor: Arc<Cursor>,
+    /// The name and the address of the receiver, until the cursor has them. `None` if it is [`UNTRACKED`].
+    description: Option<String>,
     pending: std::vec::IntoIter<Event>,
     /// See [`Receiver::buffered_bytes`].
     buffered_bytes: usize,
@@ -111,6 +118,7 @@ pub(crate) fn attach(
     attach: &Attach,
     group: &str,
     partition: &str,
+    address: IpAddr,
 ) -> Result<Receiver, Error> {
     if !source.has_consumer_group(group) {
         return Err(Error::new(condition::NOT_FOUND, missing("consumer group", group)));
@@ -129,6 +137,13 @@ pub(crate) fn attach(
         partition,
         claim: read_claim(attach)?,
     };
+    let description = match &seat.claim.name {
+        Some(name) => {
+            format!("{} at {address}", String::from_iter(name.escape_debug().take(NAME_CHARS_MAX)))
+        }
+        None => address.to_string(),
+    };
+    let is_tracked = attach.properties.as_ref().is_none_or(|all| all.get(UNTRACKED).is_none());
     let bounds = (!source.has_replica(partition)).then(|| source.bounds(partition));
     let start = async move {
         let next = position.await.map_err(position_error)?;
@@ -156,6 +171,7 @@ pub(crate) fn attach(
         group: group.into(),
         next: 0,
         cursor: Arc::default(),
+        description: is_tracked.then_some(description),
         pending: Vec::new().into_iter(),
         buffered_bytes: 0,
         state: State::Starting(start.boxed_local()),
@@ -237,9 +253,15 @@ impl Receiver {
                 let Poll::Ready(started) = start.poll_unpin(cx) else { return Ok(false) };
                 let (next, log, eviction) = started?;
                 (self.next, self.leader_log) = (next, log);
-                self.cursor =
-                    self.router.open_cursor(Stream(self.source.log()), &self.group, self.partition);
-                self.cursor.start(next, clock::now());
+                if let Some(description) = self.description.take() {
+                    self.cursor = self.router.open_cursor(
+                        Stream(self.source.log()),
+                        &self.group,
+                        self.partition,
+                    );
+                    self.cursor.start(next, clock::now());
+                    self.cursor.set_receiver(description);
+                }
                 self.eviction = Some(eviction);
                 self.state = State::Ready;
                 self.poll_futures(cx)?;

@@ -25,6 +25,7 @@ pub(crate) struct Visit {
     pub(crate) person: Option<Person>,
     /// The browser gets the response without its keys.
     pub(crate) hides_keys: bool,
+    role: Role,
 }
 
 /// If the request has a session instead of a token: checks its role, and adds a token of the session's policy. All further
@@ -61,13 +62,21 @@ pub(crate) async fn admit(
     if shows_keys {
         info!(target: "ironhub::audit", path = head.uri.path(), policy, person, subject, "keys requested");
     }
-    head.extensions.insert(Visit { person: session.person, hides_keys });
+    head.extensions.insert(Visit { person: session.person, hides_keys, role: session.role });
     Ok(())
 }
 
 /// Whether the response to this request must not contain keys. The handler of each operation with [`Operation::keys`] asks.
 pub(crate) fn hides_keys(head: &Parts) -> bool {
     head.extensions.get::<Visit>().is_some_and(|visit| visit.hides_keys)
+}
+
+/// Refuses a session without a role that the body of its request needs.
+pub(crate) fn require(needed: Role, head: &Parts) -> Result<(), HttpError> {
+    if head.extensions.get::<Visit>().is_some_and(|visit| visit.role < needed) {
+        return Err(HttpError::Role(format!("this needs the role {}", needed.as_str())));
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 
 use super::pages::{self, Slice};
 use super::registrations;
+use crate::frontends::http::audit;
 use crate::frontends::http::audit::Batch;
 use crate::frontends::http::body::read_large;
 use crate::frontends::http::console::roles::{Visit, hides_keys};
@@ -51,7 +52,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Create, update or delete up to 100 enrollments", OBJECT)
     .body(Json("EnrollmentChanges"))
-    .changes(Subject::Device)
+    .changes(Subject::Device, "Created, changed or deleted the enrollment {}")
     .of_provisioning(),
     Operation::new("GET", &["enrollments/{}"], "get_enrollment", READER, |call| {
         Box::pin(get(Individual, call))
@@ -67,7 +68,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Create an enrollment, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
     .conditional()
-    .changes(Subject::Device)
+    .changes(Subject::Device, "Saved the enrollment {}")
     .of_provisioning(),
     Operation::new("DELETE", &["enrollments/{}"], "delete_enrollment", WRITER, |call| {
         Box::pin(delete(Individual, call))
@@ -75,7 +76,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Delete an enrollment; its devices stay", DONE)
     .conditional()
-    .changes(Subject::Device)
+    .changes(Subject::Device, "Deleted the enrollment {}")
     .of_provisioning(),
     Operation::new(
         "POST",
@@ -108,7 +109,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .doc("Create, update or delete up to 100 enrollment groups", OBJECT)
     .body(Json("EnrollmentChanges"))
-    .changes(Subject::Hub)
+    .changes(Subject::Hub, "Created, changed or deleted the enrollment group {}")
     .of_provisioning(),
     Operation::new("GET", &["enrollmentGroups/{}"], "get_enrollment_group", GROUP_READER, |call| {
         Box::pin(get(Group, call))
@@ -124,7 +125,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Create an enrollment group, or with If-Match replace it", ENROLLMENT)
     .body(Json("Enrollment"))
     .conditional()
-    .changes(Subject::Hub)
+    .changes(Subject::Hub, "Saved the enrollment group {}")
     .of_provisioning(),
     Operation::new(
         "DELETE",
@@ -136,7 +137,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Delete an enrollment group; its devices stay", DONE)
     .conditional()
-    .changes(Subject::Hub)
+    .changes(Subject::Hub, "Deleted the enrollment group {}")
     .of_provisioning(),
     Operation::new(
         "POST",
@@ -174,6 +175,13 @@ async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> 
     let body = read_large(call.body, BULK_BYTES_MAX, call.head.extensions.get()).await?;
     let changes = read_bulk(kind, &body, choose_parser(kind))?;
     let ids = changes.iter().map(|(id, _)| id.clone()).collect();
+    let verb =
+        audit::choose_verb(changes.iter().flat_map(|(_, change)| change).map(
+            |change| match change {
+                EnrollmentChange::Put(_, mode) => Some(mode),
+                EnrollmentChange::Delete(_) => None,
+            },
+        ));
     let results = changes.into_iter().map(|(id, change)| async move {
         let result = match change {
             Ok(EnrollmentChange::Put(enrollment, mode)) => {
@@ -189,7 +197,12 @@ async fn bulk(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> 
     let errors: Vec<_> =
         join_all(results.collect::<Vec<_>>()).await.into_iter().flatten().collect();
     let batch = Batch::new(ids, errors.iter().map(|(id, _)| id.clone()).collect());
-    Ok(batch.attach(typed_reply(&bulk_result(kind, &errors))?))
+    Ok(describe(verb, kind, batch.attach(typed_reply(&bulk_result(kind, &errors))?)))
+}
+
+fn describe(verb: &str, kind: EnrollmentKind, reply: Reply) -> Reply {
+    let kind = if kind == Group { "enrollment group" } else { "enrollment" };
+    audit::describe(&format!("{verb} the {kind} {{}}"), reply)
 }
 
 async fn get(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
@@ -216,11 +229,19 @@ async fn put(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {
     if is_of_console && kind == Group && has_keys {
         return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
     }
+    let before = router.call(GetEnrollment { id: enrollment.id.clone() }).await;
+    let verb = match (before.map(|view| view.enrollment.is_disabled), enrollment.is_disabled) {
+        (Err(error), _) if error.class().is_temporary() => return Err(error.into()),
+        (Err(_), _) => "Created",
+        (Ok(false), true) => "Disabled",
+        (Ok(true), false) => "Enabled",
+        (Ok(_), _) => "Changed",
+    };
     let mut view = router.call(PutEnrollment { enrollment, mode }).await?;
     if is_of_console && let Some(webhook) = &mut view.enrollment.webhook {
         webhook.url = webhook.public_url().to_owned();
     }
-    Ok(json_reply(&to_json(&view, permitted_secrets(call.head), router)))
+    Ok(describe(verb, kind, json_reply(&to_json(&view, permitted_secrets(call.head), router))))
 }
 
 async fn delete(kind: EnrollmentKind, call: Call<'_>) -> Result<Reply, HttpError> {

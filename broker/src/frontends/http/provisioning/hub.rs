@@ -77,7 +77,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Link a hub to which devices can be assigned", OBJECT)
     .body(Json("LinkedHub"))
-    .changes(Subject::Hub)
+    .changes(Subject::Hub, "Linked the hub {}")
     .of_provisioning(),
     Operation::new(
         "DELETE",
@@ -88,7 +88,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .role(Role::Owner)
     .doc("Delete the link to a hub; its devices stay there", DONE)
-    .changes(Subject::Hub)
+    .changes(Subject::Hub, "Deleted the link to the hub {}")
     .of_provisioning(),
 ];
 

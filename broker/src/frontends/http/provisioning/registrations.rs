@@ -48,7 +48,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Delete a registration and revoke its certificates; its device stays", DONE)
     .conditional()
-    .changes(Subject::Device)
+    .changes(Subject::Device, "Deleted the registration {}")
     .of_provisioning(),
     Operation::new("POST", &["registrations/{}/revoke"], "revoke_certificates", WRITER, |call| {
         Box::pin(revoke(call))
@@ -56,7 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Revoke one or all of the certificates that the hub issued to a device", STATE)
     .query(&[("serialNumber", "Text")])
-    .changes(Subject::Hub)
+    .changes(Subject::Hub, "Revoked certificates of {}")
     .of_provisioning(),
 ];
 

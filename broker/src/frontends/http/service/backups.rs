@@ -2,6 +2,7 @@
 //! a policy with all permissions. `docs/operations/backup.md` describes the operations.
 
 use hyper::header::HeaderValue;
+use ironhub_domain::console::Role;
 
 use super::cluster::{cluster, number};
 use super::request::{content_reply, no_content, typed_reply};
@@ -15,11 +16,12 @@ const ACCESS: Access = Access::Policy(OWNER, Path("backups"));
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["backups"], "get_backups", ACCESS, |call| Box::pin(list(call)))
         .at_leader()
+        .role(Role::Owner)
         .doc("Get the time of the latest stored backup, and the ids of running ones", OBJECT),
     Operation::new("POST", &["backups"], "begin_backup", ACCESS, |call| Box::pin(begin(call)))
         .at_leader()
         .doc("Begin a backup, and get its id", OBJECT)
-        .changes(Subject::Hub),
+        .changes(Subject::Backup, "Began a backup"),
     Operation::new("GET", &["backups/{}/parts/{}"], "read_backup", ACCESS, |call| {
         Box::pin(read(call))
     })
@@ -30,13 +32,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .at_leader()
     .doc("Report that a backup is complete and stored", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Backup, "Stored a backup"),
     Operation::new("DELETE", &["backups/{}"], "cancel_backup", ACCESS, |call| {
         Box::pin(cancel(call))
     })
     .at_leader()
     .doc("Cancel a running backup", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Backup, "Canceled a backup"),
 ];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {

@@ -6,10 +6,12 @@ use hyper::header::{HeaderName, HeaderValue};
 use ironhub_api::requests::registry::{ChangeRegistry, RegenerateKeys};
 use ironhub_domain::HubError;
 use ironhub_domain::limits::{BULK_JSON_BYTES_MAX, REGENERATE_JSON_BYTES_MAX};
-use ironhub_domain::registry::{ItemFault, RegenerateRequest, bulk};
+use ironhub_domain::registry::{
+    IfMatch, ItemFault, PutMode, RegenerateRequest, RegistryOperation, bulk,
+};
 
 use super::request::{json_reply, read_json};
-use crate::frontends::http::audit::Batch;
+use crate::frontends::http::audit::{self, Batch};
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{ERROR_CODE, HttpError, Reply};
 use crate::frontends::http::operation::{
@@ -26,13 +28,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             &[(200, Json("BulkResult")), (400, Json("BulkResultOrError"))],
         )
         .body(Json("BulkItems"))
-        .changes(Subject::Device),
+        .changes(Subject::Device, "Created, changed or deleted the device {}"),
     Operation::new("POST", &["devices/keys/regenerate"], "regenerate_keys", ACCESS, |call| {
         Box::pin(regenerate_keys(call))
     })
     .doc("Renew the keys of up to 100 identities", OBJECT)
     .body(Json("RegenerateKeys"))
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Renewed keys of {}"),
 ];
 
 /// Error code of a request in which an item failed: 400013 (service-protocols.md 2.2).
@@ -49,12 +51,23 @@ async fn registry(call: Call<'_>) -> Result<Reply, HttpError> {
         item.as_ref().map_or_else(name_fault, |item| item.operation.identity().to_string())
     });
     let ids = ids.collect();
+    let update = PutMode::Update(IfMatch::Any);
+    let verb = audit::choose_verb(items.iter().flatten().map(|item| match &item.operation {
+        RegistryOperation::PutDevice { mode, .. } | RegistryOperation::PutModule { mode, .. } => {
+            Some(mode)
+        }
+        RegistryOperation::UpdateTwin { .. } => Some(&update),
+        RegistryOperation::DeleteDevice { .. } | RegistryOperation::DeleteModule { .. } => None,
+    }));
     let faults = call.context.router.call(ChangeRegistry { items }).await?;
     // Status 400 would claim that these items are wrong, and have changed nothing.
     if let Some(fault) = faults.iter().find(|fault| is_caused_by_leader(&fault.error)) {
         return Err(fault.error.clone().into());
     }
-    let mut reply = json_reply(&bulk::result_json(&faults));
+    let mut reply = audit::describe(
+        &format!("{verb} the device {{}}"),
+        json_reply(&bulk::result_json(&faults)),
+    );
     if !faults.is_empty() {
         *reply.status_mut() = StatusCode::BAD_REQUEST;
         reply.headers_mut().insert(ERROR_CODE, BULK_FAILED);

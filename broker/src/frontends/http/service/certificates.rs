@@ -12,6 +12,7 @@ use ironhub_api::replies::management::{AuthorityProperties, AuthorityResource, R
 use ironhub_api::requests::hub::{DeleteAuthority, PutAuthority};
 use ironhub_domain::HubError;
 use ironhub_domain::auth::Authority;
+use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::IfMatch;
 
@@ -37,6 +38,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(OWNER, Path("certificates")),
         |call| Box::pin(list(call)),
     )
+    .role(Role::Owner)
     .doc("List certificate authorities", OBJECT),
     Operation::new("GET", &["certificates/{}"], "get_certificate", ACCESS, |call| {
         Box::pin(get(call))
@@ -45,16 +47,18 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("PUT", &["certificates/{}"], "put_certificate", ACCESS, |call| {
         Box::pin(put(call))
     })
+    .role(Role::Owner)
     .doc("Register a certificate authority", NEW_OR_UPDATED)
     .body(Json("Certificate"))
     .conditional()
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Registered the certificate authority {}"),
     Operation::new("DELETE", &["certificates/{}"], "delete_certificate", ACCESS, |call| {
         Box::pin(delete(call))
     })
+    .role(Role::Owner)
     .doc("Delete a certificate authority", DONE)
     .conditional()
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Deleted the certificate authority {}"),
 ];
 
 /// `GET /certificates`.

@@ -22,6 +22,7 @@ use serde_json::json;
 use super::diagnostics::LogLevelChange;
 use super::keys::{HubKey, KeyStep};
 use super::request::{json_reply, parameter, typed_reply};
+use crate::frontends::http::audit;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, OBJECT, OWNER, Operation, Path, Subject};
 
@@ -111,14 +112,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .at_leader()
     .doc("Move the leaderships of a node to other nodes, and keep them away", OBJECT)
     .query(&[("stop", "Text")])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Drained node {}"),
     Operation::new("POST", &["cluster/nodes/{}/undrain"], "undrain_node", ACCESS, |call| {
         Box::pin(drain(call, false))
     })
     .role(Role::Owner)
     .at_leader()
     .doc("Let a drained node lead again", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Let node {} lead again"),
     Operation::new("POST", &["cluster/nodes/{}/remove"], "remove_node", ACCESS, |call| {
         Box::pin(remove(call))
     })
@@ -126,14 +127,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .at_leader()
     .doc("Move the replicas and files of a node to other nodes, and then remove it", OBJECT)
     .query(&[("force", "Text")])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Began to remove node {}"),
     Operation::new("POST", &["cluster/nodes/{}/keep"], "keep_node", ACCESS, |call| {
         Box::pin(keep(call))
     })
     .role(Role::Owner)
     .at_leader()
     .doc("Cancel the removal of a node", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Canceled the removal of node {}"),
     Operation::new("POST", &["cluster/resize/{}"], "resize_cluster", ACCESS, |call| {
         Box::pin(resize(call))
     })
@@ -141,7 +142,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .at_leader()
     .doc("Remove all nodes with a higher id, and cancel the removal of the others", OBJECT)
     .query(&[("force", "Text")])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Resized the hub to {} nodes"),
     Operation::new("POST", &["cluster/double/{}"], "double_partitions", ACCESS, |call| {
         Box::pin(double(call))
     })
@@ -151,28 +152,28 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         OBJECT,
     )
     .query(&[("force", "Text")])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Began to double the partitions to {}"),
     Operation::new("POST", &["cluster/finalize"], "finalize_upgrade", ACCESS, |call| {
         Box::pin(finalize(call))
     })
     .role(Role::Owner)
     .at_leader()
     .doc("Enable the version that all nodes have, and rule out a rollback", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Finalized an upgrade"),
     Operation::new("POST", &["cluster/moves/pause"], "pause_moves", ACCESS, |call| {
         Box::pin(change(call, Resize::PauseMoves(true)))
     })
     .role(Role::Owner)
     .at_leader()
     .doc("Cancel all moves of replicas except repairs, and start no new ones", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Paused the moves of replicas"),
     Operation::new("POST", &["cluster/moves/resume"], "resume_moves", ACCESS, |call| {
         Box::pin(change(call, Resize::PauseMoves(false)))
     })
     .role(Role::Owner)
     .at_leader()
     .doc("Let replicas move again", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Resumed the moves of replicas"),
     Operation::new(
         "POST",
         &["cluster/connections/rebalance"],
@@ -183,7 +184,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Close the surplus connections of the fullest nodes gradually", OBJECT)
     .query(&[("rate", "Text")])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Rebalanced the connections"),
     Operation::new(
         "POST",
         &["cluster/partitions/{}/transfer/{}"],
@@ -193,7 +194,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .at_leader()
     .doc("Make a node the leader of a partition", OBJECT)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Moved a leader (partition/node: {})"),
     Operation::new("POST", &["cluster/partitions/{}/verify"], "verify_partition", ACCESS, |call| {
         Box::pin(verify(call))
     })
@@ -254,7 +255,10 @@ async fn double(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn finalize(call: Call<'_>) -> Result<Reply, HttpError> {
-    typed_reply(&cluster(&call)?.finalize().await?)
+    let result = cluster(&call)?.finalize().await?;
+    let sentence = (result.version != result.previous)
+        .then(|| format!("Finalized the upgrade to version {}", result.version));
+    Ok(audit::describe(&sentence.unwrap_or_default(), typed_reply(&result)?))
 }
 
 async fn rebalance(call: Call<'_>) -> Result<Reply, HttpError> {

@@ -12,18 +12,19 @@ use ironhub_domain::configuration::{
 use ironhub_domain::console::Role;
 use ironhub_domain::ids::DeviceId;
 use ironhub_domain::limits::CONFIGURATION_JSON_BYTES_MAX;
+use ironhub_domain::version::ClusterVersion;
 
 use super::devices::top;
 use super::request::{if_match, json_reply, no_content, read_json, with_etag};
-use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, DONE, Device, Json, List, OBJECT, Operation, Path, Policy, READ, Resource,
     Subject, WRITE,
 };
+use crate::frontends::http::{audit, body};
 
-const READER: Access = Policy(READ, Path("configurations"));
-const WRITER: Access = Policy(WRITE, Resource::Configuration);
+pub(super) const READER: Access = Policy(READ, Path("configurations"));
+pub(super) const WRITER: Access = Policy(WRITE, Resource::Configuration);
 
 /// The operations on configurations.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -51,22 +52,30 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .role(Role::Operator)
     .doc("Get a configuration", OBJECT),
-    Operation::new("PUT", &["configurations/{}"], "put_configuration", WRITER, |call| {
-        Box::pin(put(call))
-    })
+    Operation::new(
+        "PUT",
+        &["configurations/{}", "rollouts/{}"],
+        "put_configuration",
+        WRITER,
+        |call| Box::pin(put(call)),
+    )
     .role(Role::Operator)
     .doc("Create or update a configuration", OBJECT)
     .body(Json("Object"))
     .conditional()
     .errors(&[409])
-    .changes(Subject::Hub),
-    Operation::new("DELETE", &["configurations/{}"], "delete_configuration", WRITER, |call| {
-        Box::pin(delete(call))
-    })
+    .changes(Subject::Hub, "Saved the rollout {}"),
+    Operation::new(
+        "DELETE",
+        &["configurations/{}", "rollouts/{}"],
+        "delete_configuration",
+        WRITER,
+        |call| Box::pin(delete(call)),
+    )
     .role(Role::Operator)
     .doc("Delete a configuration", DONE)
     .conditional()
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Deleted the rollout {}"),
     Operation::new(
         "POST",
         &["devices/{}/applyConfigurationContent"],
@@ -76,7 +85,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .doc("Apply configuration content to one device", DONE)
     .body(Json("Object"))
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Applied a deployment to {}"),
 ];
 
 /// `GET /configurations?top=N`: returns the first N configurations by id with their metrics, or all without N.
@@ -107,9 +116,21 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let condition = if_match(&call.head.headers)?;
     let (text, _held) = read_json(call.body, CONFIGURATION_JSON_BYTES_MAX, call.context).await?;
     let request = ConfigurationRequest::parse(id, &text)?;
+    // An older leader would ignore the plan, and update all devices at once.
+    if request.plan.is_some() {
+        call.context
+            .router
+            .cluster_version()
+            .require(ClusterVersion::V0_2, "a rollout with a plan")?;
+    }
     let configuration =
         call.context.router.call(PutConfiguration { request, if_match: condition }).await?;
-    Ok(reply(&configuration, &MetricResults::default()))
+    let sentence = if configuration.etag_counter == 1 {
+        "Created the rollout {}"
+    } else {
+        "Changed the rollout {}"
+    };
+    Ok(audit::describe(sentence, reply(&configuration, &MetricResults::default())))
 }
 
 /// `DELETE /configurations/{id}`.

@@ -1,19 +1,27 @@
 //! The connections of devices and modules [choice: Azure IoT Hub shows only whether a device is connected].
 
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
 use ironhub_api::replies::identities::{Connection, ConnectionPage, DisconnectResult};
 use ironhub_api::requests::connections::{
     ConnectionView, Disconnect, GetConnections, ListConnections,
 };
 use ironhub_domain::console::Role;
 use ironhub_domain::ids::DeviceId;
+use ironhub_domain::limits::DEVICE_LIST_MAX;
 
 use super::devices::top;
+use super::inspection::read;
 use super::request::{parameter, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::list_position::ListPosition;
 use crate::frontends::http::operation::{
     Call, Device, Json, OBJECT, Operation, Path, Policy, READ, Subject, WRITE,
 };
+
+/// A search for an address asks the actors of all devices. Its page ends after this time, even if it is empty.
+const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new(
@@ -23,8 +31,9 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Policy(READ, Path("connections")),
         |call| Box::pin(list(call)),
     )
+    .role(Role::Viewer)
     .doc("List the connections of devices and modules, page by page", &[(200, Json("Connections"))])
-    .query(&[("top", "Top"), ("continuation", "Text")]),
+    .query(&[("address", "Text"), ("top", "Top"), ("continuation", "Text")]),
     Operation::new(
         "GET",
         &["devices/{}/connections"],
@@ -43,7 +52,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .role(Role::Operator)
     .doc("Close the connection of a device or module, which may connect again", OBJECT)
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Closed the connection of {}"),
 ];
 
 /// Reads one partition after the other, until the page is full.
@@ -51,19 +60,30 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let top = top(call.head.uri.query().unwrap_or_default())?;
     let token = parameter(call.head, "continuation");
+    let address = read(&call, "address", "an IP address", |text| text.parse::<IpAddr>().ok())?;
+    let is_wanted = |view: &&ConnectionView| {
+        address.is_none_or(|wanted| {
+            view.client
+                .is_some_and(|client| client.address.ip().to_canonical() == wanted.to_canonical())
+        })
+    };
+    let start = Instant::now();
     let page = router.repeat_after_split(|| async {
         let mut at = ListPosition::parse(token.as_deref(), true, router)?;
         let mut connections = Vec::new();
-        while at.has_more() && connections.len() < top {
+        while at.has_more()
+            && connections.len() < top
+            && (address.is_none() || start.elapsed() < SEARCH_TIME)
+        {
             let after = at.after.as_deref().map(DeviceId::new).transpose()?;
             let page = router
                 .call(ListConnections {
                     partition: at.partition,
                     after,
-                    max: top - connections.len(),
+                    max: address.map_or(top - connections.len(), |_| DEVICE_LIST_MAX),
                 })
                 .await?;
-            connections.extend(page.connections.iter().map(describe));
+            connections.extend(page.connections.iter().filter(is_wanted).map(describe));
             at.advance(page.last.as_ref().map(ToString::to_string));
         }
         Ok(ConnectionPage { connections, continuation: at.to_token() })
@@ -84,7 +104,7 @@ async fn disconnect(call: Call<'_>) -> Result<Reply, HttpError> {
     typed_reply(&DisconnectResult { was_connected })
 }
 
-fn describe(ConnectionView { identity, client, since }: &ConnectionView) -> Connection {
+fn describe(ConnectionView { identity, client, since, node }: &ConnectionView) -> Connection {
     Connection {
         device_id: identity.device.to_string(),
         module_id: identity.module.as_ref().map(ToString::to_string),
@@ -92,5 +112,6 @@ fn describe(ConnectionView { identity, client, since }: &ConnectionView) -> Conn
         port: client.map(|client| client.address.port()),
         protocol: client.map(|client| client.protocol.label().into()),
         connected_time: *since,
+        node: *node,
     }
 }

@@ -37,11 +37,11 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("PUT", ONE, "put_consumer_group", WRITER, |call| Box::pin(put(call)))
         .role(Role::Owner)
         .doc("Create a consumer group", OBJECT)
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Created the consumer group {}"),
     Operation::new("DELETE", ONE, "delete_consumer_group", WRITER, |call| Box::pin(delete(call)))
         .role(Role::Owner)
         .doc("Delete a consumer group and detach its receivers", DONE)
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Deleted the consumer group {}"),
 ];
 
 /// The path of the request, which is the id of the group or the start of the ids.
@@ -76,7 +76,7 @@ async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
     Ok(no_content())
 }
 
-async fn find(hub: &Router, name: &str) -> Result<ConsumerGroup, HttpError> {
+pub(super) async fn find(hub: &Router, name: &str) -> Result<ConsumerGroup, HttpError> {
     let groups = hub.call(ListConsumerGroups {}).await?;
     let found = groups.into_iter().find(|group| group.is_named(name));
     found.ok_or_else(|| HttpError::not_found("consumer group", name))

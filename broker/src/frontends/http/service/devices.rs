@@ -15,6 +15,7 @@ use ironhub_wire::query_string;
 
 use super::device_json::{self, identity_reply, redact, write};
 use super::request::{if_match, no_content, parameter, typed_reply};
+use crate::frontends::http::audit;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
@@ -45,27 +46,27 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .body(Json("Device"))
         .conditional()
         .errors(&[409])
-        .changes(Subject::Device),
+        .changes(Subject::Device, "Saved the device {}"),
     Operation::new("DELETE", &["devices/{}"], "delete_device", WRITER, |call| {
         Box::pin(delete(call))
     })
     .role(Role::Owner)
     .doc("Delete a device with its modules and messages", DONE)
     .conditional()
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Deleted the device {}"),
     Operation::new("POST", &["devices/{}/disable"], "disable_device", WRITER, |call| {
         Box::pin(set_status(call, DeviceStatus::Disabled))
     })
     .role(Role::Operator)
     .doc("Disable a device, and change nothing else", DONE)
     .query(&[("reason", "Text")])
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Disabled the device {}"),
     Operation::new("POST", &["devices/{}/enable"], "enable_device", WRITER, |call| {
         Box::pin(set_status(call, DeviceStatus::Enabled))
     })
     .role(Role::Operator)
     .doc("Enable a device, and change nothing else", DONE)
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Enabled the device {}"),
 ];
 
 /// `GET /devices?top=N&after=ID`: returns up to N devices; the default and maximum is 1000. Azure IoT Hub does not have
@@ -107,11 +108,31 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let request = device_json::read(id, &text)?;
     let Some(condition) = condition else {
         let device = router.call(PutDevice { mode: PutMode::Create, request }).await?;
-        return identity_reply(write(&device), call.head, None);
+        return Ok(audit::describe(
+            "Created the device {}",
+            identity_reply(write(&device), call.head, None)?,
+        ));
     };
     let sent = (!call.sender.may_read()).then(|| request.authentication.clone());
+    // Only for the list of changes. The update has its own error if the device is missing.
+    let before = router.call(GetDevice { device: request.id.clone() }).await;
+    let before = match before {
+        Err(error) if error.class().is_temporary() => return Err(error.into()),
+        other => other.map(|view| view.identity),
+    };
     let device = router.call(PutDevice { mode: PutMode::Update(condition), request }).await?;
-    identity_reply(write(&device), call.head, sent.as_ref())
+    let before = before.as_ref().unwrap_or(&device.identity);
+    let has_new_credentials = before.authentication != device.identity.authentication;
+    let new_status = Some(device.identity.status).filter(|status| *status != before.status);
+    let sentence = match (new_status, has_new_credentials) {
+        (None, false) => "Changed the device {}",
+        (None, true) => "Changed the credentials of the device {}",
+        (Some(DeviceStatus::Disabled), false) => "Disabled the device {}",
+        (Some(DeviceStatus::Disabled), true) => "Disabled the device {} with new credentials",
+        (Some(DeviceStatus::Enabled), false) => "Enabled the device {}",
+        (Some(DeviceStatus::Enabled), true) => "Enabled the device {} with new credentials",
+    };
+    Ok(audit::describe(sentence, identity_reply(write(&device), call.head, sent.as_ref())?))
 }
 
 /// `POST /devices/{id}/disable` and `/enable`. Unlike PUT, they cannot give a device a key that the caller knows.

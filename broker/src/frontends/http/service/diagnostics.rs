@@ -83,12 +83,12 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Change the log level of all nodes for some time", &[(200, Json("LogLevels"))])
     .body(Json("LogLevel"))
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Changed the log level"),
     Operation::new("DELETE", &["logLevel"], "reset_log_level", LOG_LEVEL_ACCESS, |call| {
         Box::pin(change_level(call, LogLevelChange::Reset))
     })
     .doc("Return to the log level with which each node started", &[(200, Json("LogLevels"))])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Reset the log level"),
 ];
 
 async fn get_all(call: Call<'_>) -> Result<Reply, HttpError> {

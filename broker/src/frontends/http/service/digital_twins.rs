@@ -43,7 +43,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Update desired properties with a JSON Patch", &[(202, Nothing)])
     .body(Json("JsonPatch"))
     .conditional()
-    .changes(Subject::Device),
+    .changes(Subject::Twin, "Changed the twin of {}"),
     Operation::new(
         "POST",
         &["digitaltwins/{}/commands/{}", "digitaltwins/{}/components/{}/commands/{}"],
@@ -55,7 +55,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .body(Json("Anything"))
     .query(&[("connectTimeoutInSeconds", "Seconds"), ("responseTimeoutInSeconds", "Seconds")])
     .errors(&[504])
-    .changes(Subject::Device),
+    .changes(Subject::Twin, "Called the command {}"),
 ];
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {

@@ -3,7 +3,7 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ironhub_api::replies::Json;
-use ironhub_api::replies::inspection::MessagePage;
+use ironhub_api::replies::inspection::{DeviceSeries, MessagePage};
 use ironhub_api::requests::inspection::{
     FindMessages, ListC2d, Search, SearchResult, TraceMessage, WatchDevice,
 };
@@ -13,16 +13,25 @@ use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 
 use super::devices::top;
+use super::event_logs::find_stream;
 use super::request::{parameter, typed_reply};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, Device, OBJECT, Operation, Path, Policy, SERVICE,
 };
+use crate::router::Router;
 
 /// Default and maximum number of messages in a response.
-const MESSAGES_MAX: usize = 100;
+pub(super) const MESSAGES_MAX: usize = 100;
+
+/// The same for the messages from which a response takes numbers.
+const POINTS_MAX: usize = 1000;
+
+/// Maximum length of the parameter `contains`.
+const TEXT_BYTES_MAX: usize = 256;
 /// Number of partitions that one request searches at the same time.
 const SEARCHES_MAX: usize = 8;
 
@@ -39,7 +48,20 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["messages"], "find_messages", ACCESS, |call| Box::pin(find(call)))
         .role(Role::Operator)
         .doc("Find stored messages, the newest first", OBJECT)
-        .query(&[("deviceId", "Id"), ("messageId", "Text"), ("before", "Text"), ("top", "Top")]),
+        .query(&[
+            ("log", "Text"),
+            ("deviceId", "Id"),
+            ("messageId", "Text"),
+            ("contains", "Text"),
+            ("before", "Text"),
+            ("top", "Top"),
+        ]),
+    Operation::new("GET", &["devices/{}/series"], "get_series", ACCESS, |call| {
+        Box::pin(series(call))
+    })
+    .role(Role::Operator)
+    .doc("Get the numbers in the newest messages of a device, for charts", OBJECT)
+    .query(&[("before", "Text"), ("top", "Top")]),
     Operation::new("GET", &["devices/{}/traces/{}"], "trace_message", ACCESS, |call| {
         Box::pin(trace(call))
     })
@@ -70,13 +92,52 @@ async fn watch(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
-    let router = &call.context.router;
-    let search = Search {
-        device: read(&call, "deviceId", "a device id", |id| DeviceId::new(id).ok())?,
+    let search = read_search(&call, MESSAGES_MAX)?;
+    typed_reply(&search_messages(&call.context.router, search).await?)
+}
+
+async fn series(call: Call<'_>) -> Result<Reply, HttpError> {
+    let device = Some(call.identity()?.device);
+    let search = Search { device, wants_numbers: true, ..read_search(&call, POINTS_MAX)? };
+    let MessagePage { messages, before } = search_messages(&call.context.router, search).await?;
+    let mut reply = DeviceSeries { before, ..DeviceSeries::default() };
+    for message in messages.into_iter().rev() {
+        for (name, value) in message.numbers {
+            reply.series.entry(name).or_default().push((message.time.0, value));
+        }
+    }
+    typed_reply(&reply)
+}
+
+pub(super) fn read_search(call: &Call<'_>, max: usize) -> Result<Search, HttpError> {
+    let log = parameter(call.head, "log");
+    let expected = format!("at most {TEXT_BYTES_MAX} bytes long");
+    let text = read(call, "contains", &expected, |text| {
+        (text.len() <= TEXT_BYTES_MAX).then(|| text.to_owned())
+    })?;
+    Ok(Search {
+        device: read(call, "deviceId", "a device id", |id| DeviceId::new(id).ok())?,
         message_id: parameter(call.head, "messageId"),
-        before: read(&call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)?,
-        max: top(call.head.uri.query().unwrap_or_default())?.min(MESSAGES_MAX),
-    };
+        before: read_before(call)?,
+        max: top(call.head.uri.query().unwrap_or_default())?.min(max),
+        stream: log.map(|log| find_stream(&call.context.router, &log)).transpose()?,
+        text: text.filter(|text| !text.is_empty()),
+        dead_letters_of: None,
+        wants_numbers: false,
+    })
+}
+
+pub(super) fn read_before(call: &Call<'_>) -> Result<Option<UnixMs>, HubError> {
+    read(call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)
+}
+
+pub(super) async fn search_messages(
+    router: &Router,
+    search: Search,
+) -> Result<MessagePage, HubError> {
+    if search.needs_logs() {
+        router.cluster_version().require(ClusterVersion::V0_2, "this search")?;
+    }
     let partitions = match &search.device {
         Some(device) => router.layout().list_history(KeyHash::of(device.as_str())),
         None => PartitionId::devices(router.partitions()).collect(),
@@ -89,7 +150,7 @@ async fn find(call: Call<'_>) -> Result<Reply, HttpError> {
         merge(&mut page, result, search.max);
     }
     let messages = page.messages.into_iter().map(|Json(message)| message).collect();
-    typed_reply(&MessagePage { messages, before: page.complete_from })
+    Ok(MessagePage { messages, before: page.complete_from })
 }
 
 /// Keeps the newest messages, down to a time from which none is missing. Those of one millisecond stay together, so that the
@@ -132,7 +193,7 @@ async fn list_queue(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Reads an optional query parameter.
-fn read<T>(
+pub(super) fn read<T>(
     call: &Call<'_>,
     name: &str,
     expected: &str,

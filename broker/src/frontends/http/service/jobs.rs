@@ -4,19 +4,27 @@ use hyper::HeaderMap;
 use hyper::header::HeaderValue;
 use ironhub_api::requests::jobs::{CancelJob, CreateJob, GetJob, ListJobs};
 use ironhub_domain::HubError;
+use ironhub_domain::auth::Permissions;
 use ironhub_domain::console::Role;
-use ironhub_domain::job::{Job, JobId, JobRequest, JobStatus, JobType};
+use ironhub_domain::job::{DeviceChange, Job, JobAction, JobId, JobRequest, JobStatus, JobType};
 use ironhub_domain::limits::JOB_JSON_BYTES_MAX;
+use ironhub_domain::version::ClusterVersion;
 use ironhub_wire::query_string;
 
 use super::queries::{CONTINUATION, ITEM_TYPE, page_rows};
-use super::request::{json_reply, read_json};
+use super::request::{json_reply, parameter, read_json};
+use crate::frontends::http::audit;
+use crate::frontends::http::console::roles;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
-    Access, Call, Json, List, OBJECT, Operation, Path, Policy, Resource, SERVICE, Subject,
+    Access, Call, Json, List, OBJECT, Operation, Path, Policy, Resource, SERVICE, Subject, WRITE,
 };
 
 const ACCESS: Access = Policy(SERVICE, Resource::Job);
+
+/// For jobs that change the registry. Their condition is a query, and they can reach any device.
+const REGISTRY_ACCESS: Access =
+    Policy(Permissions::from_bits(SERVICE.bits() | WRITE.bits()), Path("devices"));
 
 /// The operations on jobs. The first matching path counts, so `query` comes before ids.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -29,13 +37,21 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .role(Role::Operator)
     .doc("List jobs", &[(200, List("Object"))])
-    .query(&[("jobType", "Text"), ("jobStatus", "Text")]),
-    Operation::new("PUT", &["jobs/v2/{}"], "put_job", ACCESS, |call| Box::pin(put(call)))
+    .query(&[("jobType", "Text"), ("jobStatus", "Text"), ("all", "Text")]),
+    Operation::new("PUT", &["jobs/v2/{}"], "put_job", ACCESS, |call| Box::pin(put(call, true)))
         .role(Role::Operator)
         .doc("Create a job: update twins or call a method on many devices", OBJECT)
         .body(Json("Job"))
         .errors(&[409])
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Created the job {}"),
+    Operation::new("PUT", &["jobs/registry/{}"], "put_registry_job", REGISTRY_ACCESS, |call| {
+        Box::pin(put(call, false))
+    })
+    .role(Role::Operator)
+    .doc("Create a job of the type disableDevices, enableDevices or deleteDevices", OBJECT)
+    .body(Json("Object"))
+    .errors(&[409])
+    .changes(Subject::Hub, "Created the job {}"),
     Operation::new("GET", &["jobs/v2/{}"], "get_job", ACCESS, |call| Box::pin(get(call)))
         .role(Role::Operator)
         .doc("Get a job", OBJECT),
@@ -45,21 +61,40 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Operator)
     .doc("Cancel a job", OBJECT)
     .errors(&[409])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Canceled the job {}"),
 ];
 
-/// `PUT /jobs/v2/{id}`.
-async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
+/// `PUT /jobs/v2/{id}` for the standard types, and `/jobs/registry/{id}` for the others, which need more permissions.
+async fn put(call: Call<'_>, is_standard: bool) -> Result<Reply, HttpError> {
     let id = JobId::new(call.id())?;
     let (text, _held) = read_json(call.body, JOB_JSON_BYTES_MAX, call.context).await?;
     let hub = &call.context.router;
     let request = JobRequest::parse(id, &text, hub.method_payload_bytes_max())?;
+    let job_type = request.action.job_type();
+    if job_type.is_standard() != is_standard {
+        let path = if is_standard { "registry" } else { "v2" };
+        let why = format!("create jobs of type {} with PUT /jobs/{path}/ID", job_type.as_str());
+        return Err(HubError::InvalidArgument(why).into());
+    }
+    if !is_standard {
+        hub.cluster_version().require(ClusterVersion::V0_2, job_type.as_str())?;
+    }
+    if job_type == JobType::DeleteDevices {
+        roles::require(Role::Owner, call.head)?;
+    }
     let mut job = hub.call(CreateJob { request }).await?;
     if job.status == JobStatus::Scheduled {
         // Azure IoT Hub returns this status only for the creation; later requests return `scheduled`.
         job.status = JobStatus::Queued;
     }
-    Ok(json_reply(&job.json()))
+    let action = match &job.action {
+        JobAction::UpdateTwin(_) => "updates twins",
+        JobAction::DeviceMethod(call) => &format!("calls the method {}", call.name),
+        JobAction::ChangeDevice(DeviceChange::Disable { .. }) => "disables devices",
+        JobAction::ChangeDevice(DeviceChange::Enable) => "enables devices",
+        JobAction::ChangeDevice(DeviceChange::Delete) => "deletes devices",
+    };
+    Ok(audit::describe(&format!("Created the job {{}}, which {action}"), json_reply(&job.json())))
 }
 
 /// `GET /jobs/v2/{id}`.
@@ -81,6 +116,9 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
     let max = page_rows(&call.head.headers)?;
     let after = continuation(&call.head.headers)?;
     let mut jobs = call.context.router.call(ListJobs { job_type, status }).await?;
+    if job_type.is_none() && parameter(call.head, "all").is_none_or(|all| all != "true") {
+        jobs.retain(|job| job.action.job_type().is_standard());
+    }
     jobs.sort_by_key(place);
     let from = after.map_or(0, |after| jobs.partition_point(|job| place(job) <= after));
     let rest = &jobs[from..];

@@ -10,6 +10,7 @@ use ironhub_api::requests::registry::{CountRegistry, RunQuery};
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::Content;
+use ironhub_domain::console::Role;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
 use serde_json::Value;
@@ -17,11 +18,11 @@ use serde_json::Value;
 use super::cluster::{ClusterControl, number};
 use super::queries::{continuation, page_rows, reply};
 use super::request::{parameter, typed_reply};
-use crate::frontends::http::HttpContext;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, List, OBJECT, OWNER, Operation, Path, Subject,
 };
+use crate::frontends::http::{HttpContext, audit};
 use crate::links::NodeReplies;
 
 /// A key that all nodes share.
@@ -93,18 +94,22 @@ const ACCESS: Access = Access::Policy(OWNER, Path("keys"));
 pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::new("GET", &["keys"], "list_keys", ACCESS, |call| Box::pin(list(call)))
         .at_leader()
-        .doc("List the keys of the hub with their ages", OBJECT),
+        .role(Role::Owner)
+        .doc(
+            "List the keys and certificates of the hub with their ages, without their secrets",
+            OBJECT,
+        ),
     Operation::new("POST", &["keys/{}/{}"], "renew_key", ACCESS, |call| Box::pin(change(call)))
         .at_leader()
         .doc("Renew a key, or end the old one", OBJECT)
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Took the step {} of a key renewal"),
     Operation::new("POST", &["keys/lock-out"], "lock_out_nodes", ACCESS, |call| {
         Box::pin(lock_out(call))
     })
     .at_leader()
     .doc("Lock out all nodes except some, and replace the join token and node-ca", OBJECT)
     .query(&[("keep", "Text")])
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Locked out nodes, and replaced their keys"),
     Operation::new("GET", &["keys/hub-ca/devices"], "list_unverified_devices", ACCESS, |call| {
         Box::pin(devices(call))
     })
@@ -175,7 +180,16 @@ async fn change(call: Call<'_>) -> Result<Reply, HttpError> {
         changed.map_err(|error| HubError::Internal(format!("renewing the key: {error}")))?;
     }
     share_files(call.context, cluster).await?;
-    typed_reply(&state(call.context, cluster).await?)
+    let action = match step {
+        KeyStep::Renew => "Renewed the key",
+        KeyStep::Switch | KeyStep::ForceSwitch => "Switched to the new key",
+        KeyStep::SwitchBack => "Switched back to the old key",
+        KeyStep::End | KeyStep::ForceEnd => "Ended the old key",
+    };
+    Ok(audit::describe(
+        &format!("{action} {}", key.name()),
+        typed_reply(&state(call.context, cluster).await?)?,
+    ))
 }
 
 /// Refuses a step that can cut off devices, unless it is forced.
@@ -308,8 +322,8 @@ pub(super) async fn check_signed_urls(
         return Ok(());
     }
     Err(HubError::InvalidArgument(format!(
-        "all URLs that the old storage key has signed would end, and these configurations contain signed URLs: {}. Renew the key \
-         with `ironhub key renew storage` and replace them with new configurations before you end it, or use --force",
+        "all URLs that the old storage key has signed would end, and these rollouts contain signed URLs: {}. Renew the key \
+         with `ironhub key renew storage` and replace them with new rollouts before you end it, or use --force",
         affected.join(", ")
     )))
 }

@@ -41,7 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     )
     .role(Role::Operator)
     .doc("Delete all messages in the queue of a device", OBJECT)
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Deleted the queued messages of {}"),
 ];
 
 /// Name of the operation that sends a message.

@@ -49,14 +49,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .body(Json("Module"))
     .conditional()
     .errors(&[409])
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Saved the module {}"),
     Operation::new("DELETE", &["devices/{}/modules/{}"], "delete_module", WRITER, |call| {
         Box::pin(delete(call))
     })
     .role(Role::Owner)
     .doc("Delete a module with its messages", DONE)
     .conditional()
-    .changes(Subject::Device),
+    .changes(Subject::Device, "Deleted the module {}"),
 ];
 
 /// `GET /devices/{id}/modules`.

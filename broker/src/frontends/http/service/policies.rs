@@ -49,13 +49,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             &[(200, Json("Policy")), (201, Json("Policy"))],
         )
         .body(Json("Policy"))
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Saved the policy {}"),
     Operation::new("DELETE", &["policies/{}"], "delete_policy", ACCESS, |call| {
         Box::pin(delete(call))
     })
     .role(Role::Owner)
     .doc("Delete a shared access policy", DONE)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Deleted the policy {}"),
     Operation::new("POST", &["policies/{}/regenerate"], "regenerate_policy_key", ACCESS, |call| {
         Box::pin(regenerate(call))
     })
@@ -63,7 +63,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .returns(KeysOf::Hub)
     .doc("Renew a key of a shared access policy", POLICY)
     .body(Json("RegenerateKey"))
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Renewed a key of the policy {}"),
     Operation::new("POST", &[KEYS], "list_policies", ACCESS, |call| Box::pin(list(call)))
         .role(Role::Owner)
         .returns(KeysOf::Hub)

@@ -2,14 +2,16 @@
 
 use hyper::HeaderMap;
 use hyper::header::{HeaderName, HeaderValue};
-use ironhub_api::requests::registry::{CountRegistry, RunQuery};
+use ironhub_api::requests::registry::{CountRegistry, RunQuery, RunSortedQuery};
 use ironhub_api::views::{QueryPage, QueryRow};
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
+use ironhub_domain::query::SortedPage;
+use ironhub_domain::version::ClusterVersion;
 use serde_json::{Value, json};
 
-use super::request::{json_reply, json_text};
+use super::request::{json_reply, json_text, parameter};
 use super::twin_json;
 use crate::frontends::http::body::{self, BodyError, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::client_watch::Client;
@@ -17,6 +19,7 @@ use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Call, Json, List, OBJECT, Operation, Path, Policy, READ, SERVICE,
 };
+use crate::router::Router;
 
 /// Requested page size.
 const PAGE_SIZE: HeaderName = HeaderName::from_static("x-ms-max-item-count");
@@ -38,6 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Operator)
     .doc("Query devices, modules or jobs", &[(200, List("Anything"))])
     .body(Json("Query"))
+    .query(&[("orderBy", "Text")])
     .ends_with_client(),
     Operation::new(
         "GET",
@@ -67,13 +71,40 @@ async fn query(call: Call<'_>) -> Result<Reply, HttpError> {
     let continuation = continuation.map(str::to_owned);
     // Each policy has its own share of the time for queries.
     let policy = sender.policy().to_owned();
-    let page = context.router.call(RunQuery { policy, text, rows_max, continuation });
+    let page = run(
+        &context.router,
+        RunQuery { policy, text, rows_max, continuation },
+        parameter(head, "orderBy"),
+    );
     let Some(client) = head.extensions.get::<Client>() else { return Ok(reply(page.await?)) };
     // Scans can take long, so they end if the client disconnects.
     tokio::select! {
         page = page => Ok(reply(page?)),
         () = client.wait_for_disconnect() => Err(BodyError::Broken.into()),
     }
+}
+
+/// `order` is a column, after a minus for the descending order [choice: Azure IoT Hub cannot sort. The language stays the same, so each
+/// query also works there].
+async fn run(
+    router: &Router,
+    query: RunQuery,
+    order: Option<String>,
+) -> Result<QueryPage, HubError> {
+    let Some(order) = order else { return router.call(query).await };
+    router.cluster_version().require(ClusterVersion::V0_2, "orderBy")?;
+    let RunQuery { policy, text, rows_max, continuation } = query;
+    let start = hex::decode(continuation.unwrap_or_default())
+        .map_err(|_| HubError::InvalidArgument("invalid continuation token".into()))?;
+    let column = order.strip_prefix('-').unwrap_or(&order).to_owned();
+    let page =
+        SortedPage { column, is_descending: order.starts_with('-'), start: start.into(), rows_max };
+    let sorted = router.call(RunSortedQuery { policy, text, page }).await?;
+    Ok(QueryPage {
+        item_type: "Raw".into(),
+        rows: sorted.rows.into_values().map(QueryRow::Columns).collect(),
+        continuation: sorted.end.map(hex::encode),
+    })
 }
 
 /// `GET /statistics/devices`.

@@ -7,17 +7,21 @@ use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::registry::IfMatch;
-use ironhub_domain::routing::{Part, Routing, RoutingTable, TestAllRoutes, TestRoute};
+use ironhub_domain::routing::{
+    EndpointKind, Part, Routing, RoutingTable, TestAllRoutes, TestRoute,
+};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use serde_json::Value;
 
-use super::request::{created_if, if_match, json_reply, no_content, typed_reply, with_etag};
+use super::request::{created_if, if_match, json_reply, no_content, with_etag};
 use crate::clock;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, DONE, Json, NEW_OR_UPDATED, OBJECT, OWNER, Operation, Path, Subject,
 };
-use crate::frontends::http::{HttpContext, body};
+use crate::frontends::http::{HttpContext, audit, body};
+use crate::router::Router;
 
 const PARTS: &[&str] = &["routing/routes/{}", "routing/endpoints/{}", "routing/enrichments/{}"];
 // The second path is that of the management API of Azure IoT Hub.
@@ -31,7 +35,7 @@ const TEST_NEW: &[&str] = &[
 ];
 
 /// The credentials that all operations here need.
-const ACCESS: Access = Access::Policy(OWNER, Path("routing"));
+pub(super) const ACCESS: Access = Access::Policy(OWNER, Path("routing"));
 
 /// The operations on routes, endpoints and enrichments.
 pub(crate) const OPERATIONS: &[Operation] = &[
@@ -43,7 +47,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .doc("Replace the routing configuration", NEW_OR_UPDATED)
         .body(Json("Object"))
         .conditional()
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Replaced all routes, endpoints and enrichments"),
     Operation::new("GET", PARTS, "get_routing_part", ACCESS, |call| Box::pin(get_part(call)))
         .doc("Get a route, endpoint or enrichment", OBJECT),
     Operation::new("PUT", PARTS, "put_routing_part", ACCESS, |call| Box::pin(put_part(call)))
@@ -51,18 +55,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .doc("Create or update a route, endpoint or enrichment", NEW_OR_UPDATED)
         .body(Json("Object"))
         .conditional()
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Saved the route, endpoint or enrichment {}"),
     Operation::new("DELETE", PARTS, "delete_routing_part", ACCESS, |call| {
         Box::pin(delete_part(call))
     })
     .role(Role::Owner)
     .doc("Delete a route, endpoint or enrichment", DONE)
     .conditional()
-    .changes(Subject::Hub),
-    Operation::new("GET", &["routing/endpoints/{}/health"], "endpoint_health", ACCESS, |call| {
-        Box::pin(health(call))
-    })
-    .doc("Get the health of endpoints", OBJECT),
+    .changes(Subject::Hub, "Deleted the route, endpoint or enrichment {}"),
     Operation::new("POST", TEST_ALL, "test_routes", ACCESS, |call| {
         Box::pin(test_all(call, TestAllRoutes::run))
     })
@@ -92,12 +92,17 @@ fn part<'a>(call: &Call<'a>) -> Part<'a> {
     }
 }
 
-fn not_found(part: Part<'_>) -> HttpError {
+fn noun(part: Part<'_>) -> &'static str {
     match part {
-        Part::Route(name) => HttpError::not_found("route", name),
-        Part::Endpoint(name) => HttpError::not_found("endpoint", name),
-        Part::Enrichment(name) => HttpError::not_found("enrichment", name),
+        Part::Route(_) => "route",
+        Part::Endpoint(_) => "endpoint",
+        Part::Enrichment(_) => "enrichment",
     }
+}
+
+fn not_found(part: Part<'_>) -> HttpError {
+    let (Part::Route(name) | Part::Endpoint(name) | Part::Enrichment(name)) = part;
+    HttpError::not_found(noun(part), name)
 }
 
 /// `GET /routing`: returns the document without its secrets.
@@ -111,8 +116,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     let condition = if_match(&call.head.headers)?;
     let text = body::read(call.body, ROUTING_JSON_BYTES_MAX).await?;
     let hub = &call.context.router;
-    let etag =
-        hub.call(PutRouting { routing: Routing::parse(&text)?, if_match: condition }).await?;
+    let etag = store(hub, Routing::parse(&text)?, condition).await?;
     let (routing, _) = hub.call(GetRouting {}).await?;
     Ok(with_etag(json_reply(&routing.to_json_masked()), &etag))
 }
@@ -135,7 +139,10 @@ async fn put_part(call: Call<'_>) -> Result<Reply, HttpError> {
             .await?;
     let (routing, _) = call.context.router.call(GetRouting {}).await?;
     let value = routing.part_json(part).unwrap_or_default();
-    Ok(created_if(is_new, with_etag(json_reply(&value), &etag)))
+    let verb = if is_new { "Created" } else { "Changed" };
+    let state = if value["isEnabled"] == false { ", which is now disabled" } else { "" };
+    let sentence = format!("{verb} the {} {{}}{state}", noun(part));
+    Ok(audit::describe(&sentence, created_if(is_new, with_etag(json_reply(&value), &etag))))
 }
 
 /// `DELETE` of one part. Undelivered events of a deleted endpoint are deleted as well.
@@ -143,19 +150,22 @@ async fn delete_part(call: Call<'_>) -> Result<Reply, HttpError> {
     let part = part(&call);
     let condition = if_match(&call.head.headers)?;
     change_routing(call.context, condition, |routing| {
+        if let Part::Endpoint(name) = part
+            && let Some(route) = routing
+                .routes
+                .iter()
+                .find(|route| route.endpoints.iter().any(|used| used.eq_ignore_ascii_case(name)))
+        {
+            let why = format!(
+                "route {:?} uses endpoint {name:?}; change or delete the route first",
+                route.name
+            );
+            return Err(HubError::InvalidArgument(why).into());
+        }
         if routing.remove_part(part) { Ok(()) } else { Err(not_found(part)) }
     })
     .await?;
-    Ok(no_content())
-}
-
-/// `GET /routing/endpoints/{name}/health`: the health of an endpoint.
-async fn health(call: Call<'_>) -> Result<Reply, HttpError> {
-    let name = call.id();
-    let (routing, _) = call.context.router.call(GetRouting {}).await?;
-    let endpoint = routing.endpoints.iter().find(|e| e.name.eq_ignore_ascii_case(name));
-    let endpoint = endpoint.ok_or_else(|| not_found(Part::Endpoint(name)))?;
-    typed_reply(&call.context.router.endpoint_health(&endpoint.name).await)
+    Ok(audit::describe(&format!("Deleted the {} {{}}", noun(part)), no_content()))
 }
 
 /// `POST /routing/testall` and `/routing/explain`: tests a message against the routes of the hub.
@@ -179,7 +189,7 @@ async fn test_new(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Reads, changes and writes the document. Retries after a conflicting change, unless the client sent an ETag.
-async fn change_routing<T>(
+pub(super) async fn change_routing<T>(
     context: &HttpContext,
     condition: Option<IfMatch>,
     change: impl Fn(&mut Routing) -> Result<T, HttpError>,
@@ -192,12 +202,34 @@ async fn change_routing<T>(
         condition.as_ref().unwrap_or(&IfMatch::Any).check_tag(&etag)?;
         let changed = change(&mut routing)?;
         let if_match = Some(IfMatch::Tags(vec![etag]));
-        match hub.call(PutRouting { routing, if_match }).await {
+        match store(hub, routing, if_match).await {
             Ok(etag) => return Ok((changed, etag)),
             Err(HubError::PreconditionFailed { .. }) if tries < TRIES => {}
             Err(error) => return Err(error.into()),
         }
     }
+}
+
+/// Nodes of version 0.1 assume this number if a webhook has none.
+const ATTEMPTS_OF_V0_1: u64 = 20;
+
+async fn store(
+    hub: &Router,
+    mut routing: Routing,
+    if_match: Option<IfMatch>,
+) -> Result<String, HubError> {
+    let version = hub.cluster_version();
+    for endpoint in &mut routing.endpoints {
+        if endpoint.kind.is_paused() {
+            version.require(ClusterVersion::V0_2, "pausing an endpoint")?;
+        }
+        if let EndpointKind::Webhook(webhook) = &mut endpoint.kind
+            && version < ClusterVersion::V0_2
+        {
+            webhook.attempts.get_or_insert(ATTEMPTS_OF_V0_1);
+        }
+    }
+    hub.call(PutRouting { routing, if_match }).await
 }
 
 #[cfg(test)]

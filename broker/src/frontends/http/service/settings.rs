@@ -3,9 +3,11 @@
 
 use ironhub_api::requests::hub::{ChangeSettings, GetSettings};
 use ironhub_domain::console::Role;
-use ironhub_domain::hub_settings::HubSettings;
+use ironhub_domain::hub_settings::{Difference, HubSettings, flatten, value_text};
+use serde_json::Value;
 
 use super::request::{if_match, json_reply, with_etag};
+use crate::frontends::http::audit;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, Json, OWNER, Operation, Path, Subject};
@@ -23,7 +25,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .doc("Change settings of the hub", &[(200, Json("Settings"))])
         .body(Json("Settings"))
         .conditional()
-        .changes(Subject::Hub),
+        .changes(Subject::Hub, "Changed settings"),
 ];
 
 /// `GET /settings`: returns all settings.
@@ -35,8 +37,24 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn patch(call: Call<'_>) -> Result<Reply, HttpError> {
     let condition = if_match(&call.head.headers)?;
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
-    let changes = ironhub_domain::json::parse(&text, "a JSON object")?;
-    Ok(reply(call.context.router.call(ChangeSettings { changes, if_match: condition }).await?))
+    let changes: Value = ironhub_domain::json::parse(&text, "a JSON object")?;
+    let keys =
+        Vec::from_iter(changes.as_object().into_iter().flat_map(flatten).map(|(key, _)| key));
+    let (before, _) = call.context.router.call(GetSettings {}).await?;
+    let after = call.context.router.call(ChangeSettings { changes, if_match: condition }).await?;
+    // Another request may have changed other settings in between.
+    let own = before
+        .differences(&after.0)
+        .into_iter()
+        .filter(|changed| keys.iter().any(|key| key == changed.setting.key));
+    let sentences = own.map(|Difference { setting, from, to }| {
+        // Viewers can read the changes, but not who may sign in.
+        if setting.key.starts_with("console.oidc.") {
+            return format!("Changed {}", setting.key);
+        }
+        format!("Changed {} from {} to {}", setting.key, value_text(&from), value_text(&to))
+    });
+    Ok(audit::describe(&Vec::from_iter(sentences).join(". "), reply(after)))
 }
 
 fn reply((settings, etag): (HubSettings, String)) -> Reply {

@@ -1,19 +1,23 @@
 //! `/status`: whether everything works, and the figures of the last hour and day (docs/features/console.md) [choice: Azure IoT Hub
 //! sends such data to Azure Monitor].
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use ironhub_api::replies::MissingNode;
-use ironhub_api::replies::status::{DestinationStatus, DeviceCounts, HealthStatus, HubStatus};
-use ironhub_api::requests::hub::ListConsumerGroups;
-use ironhub_api::requests::inspection::{GetPositions, Position};
+use ironhub_api::replies::changes::ChangeKind;
+use ironhub_api::replies::event_logs::{GroupLag, GroupState};
+use ironhub_api::replies::status::{
+    DestinationStatus, DeviceCounts, HealthReport, HealthStatus, HubStatus,
+};
+use ironhub_api::requests::hub::{ChangeSearch, ListChanges};
+use ironhub_domain::duration::describe_seconds;
+
 use ironhub_api::requests::registry::CountRegistry;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::monitor::{Problem, Severity, Span};
-use ironhub_domain::partition::Stream;
+
 use ironhub_domain::routing::EndpointKind;
 use ironhub_domain::time::UnixMs;
 use tokio::time::timeout;
@@ -23,11 +27,14 @@ use super::request::{parameter, typed_reply};
 use crate::clock;
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{Access, Call, OBJECT, Operation, Path, Policy, READ};
-use crate::links::{NodeReplies, merge_missing};
+use crate::links::merge_missing;
 use crate::router::Router;
 
 /// Time after which a part of the status is null. People need the rest most when a part of the hub does not answer.
 const PART_TIME: Duration = Duration::from_secs(2);
+
+/// Number of changes in the status.
+const CHANGES_MAX: usize = 20;
 
 const ACCESS: Access = Policy(READ, Path("status"));
 
@@ -45,14 +52,21 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
-    let (monitoring, counts, destinations) = tokio::join!(
+    let search =
+        ChangeSearch { kind: Some(ChangeKind::Hub), max: CHANGES_MAX, ..ChangeSearch::default() };
+    let (monitoring, counts, destinations, changes) = tokio::join!(
         cluster(&call)?.read_monitoring(),
         timeout(PART_TIME, router.call(CountRegistry {})),
         timeout(PART_TIME, list_destinations(router)),
+        timeout(PART_TIME, router.call(ListChanges { search })),
     );
     let mut monitoring = monitoring?;
-    let (destinations, missing) = destinations.ok().and_then(Result::ok).unzip();
-    monitoring.missing_nodes = merge_missing(monitoring.missing_nodes, missing.unwrap_or_default());
+    let destinations = destinations.ok().and_then(Result::ok).map(|found| {
+        monitoring.missing_nodes =
+            merge_missing(std::mem::take(&mut monitoring.missing_nodes), found.missing_nodes);
+        monitoring.problems.extend(found.problems);
+        found.rows
+    });
     let is_whole = destinations.is_some() && monitoring.missing_nodes.is_empty();
     let problems = &mut monitoring.problems;
     if problems.is_empty() && !is_whole {
@@ -61,7 +75,6 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
             "It may have problems that are not shown. If this lasts, check the load of the nodes.";
         problems.push(Problem::new("StatusIncomplete", "", summary, advice, clock::now()));
     }
-    problems.extend(destinations.iter().flatten().filter_map(find_problem));
     problems.sort_by_key(|problem| problem.severity != Severity::Critical);
     let devices = counts.ok().and_then(Result::ok).map(|counts| DeviceCounts {
         total: counts.devices,
@@ -74,6 +87,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
         monitoring,
         devices,
         destinations,
+        changes: changes.ok().and_then(Result::ok).unwrap_or_default().0.changes,
         has_messages: router.has_messages().await,
         indexed_tags: call.context.settings.load().indexed_tags.clone(),
     })
@@ -89,64 +103,117 @@ async fn get_history(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 /// Each webhook and storage endpoint, and each consumer group of each event log.
-async fn list_destinations(
-    router: &Router,
-) -> Result<(Vec<DestinationStatus>, Vec<MissingNode>), HubError> {
-    let (groups, NodeReplies { replies, missing }) = tokio::join!(
-        router.call(ListConsumerGroups {}),
-        router.call_nodes(|node| GetPositions { node, partition: None }),
-    );
-    let groups = &groups?;
-    let positions = &Vec::from_iter(replies.into_values().flatten());
-    let endpoints = router.list_endpoints();
-    let rows = endpoints.into_iter().map(|(name, stream, kind)| async move {
-        let row = |group: Option<&str>| DestinationStatus {
-            name: name.clone(),
-            kind: kind.type_name().into(),
-            consumer_group: group.map(Into::into),
-            ..sum_positions(positions, stream, group.unwrap_or_default(), clock::now())
-        };
-        if kind == EndpointKind::EventLog {
-            return groups.iter().map(|group| row(Some(&group.name))).collect();
-        }
-        let health = Some(router.endpoint_health(&name).await);
-        vec![DestinationStatus { health, ..row(None) }]
-    });
-    Ok((join_all(rows).await.concat(), missing))
+#[derive(Default)]
+struct Destinations {
+    rows: Vec<DestinationStatus>,
+    problems: Vec<Problem>,
+    missing_nodes: Vec<MissingNode>,
 }
 
-/// The delay of one destination. It is known only for the partitions that were read since the start of a node.
-fn sum_positions(
-    positions: &[Position],
-    stream: Stream,
-    group: &str,
-    now: UnixMs,
-) -> DestinationStatus {
-    let own = positions
-        .iter()
-        .filter(|position| position.stream == stream && position.group.eq_ignore_ascii_case(group));
-    // A receiver may have moved to another node.
-    let mut latest: Vec<&Position> = own.clone().collect();
-    latest.sort_by_key(|position| (position.readers > 0, position.last_active));
-    let latest: BTreeMap<_, &Position> =
-        latest.into_iter().map(|position| (position.partition, position)).collect();
-    let oldest = latest.values().filter_map(|position| position.oldest).min();
+async fn list_destinations(router: &Router) -> Result<Destinations, HubError> {
+    let mut endpoints = router.list_endpoints();
+    endpoints.retain(|(_, _, kind)| *kind != EndpointKind::EventLog);
+    let reports = join_all(endpoints.iter().map(|(name, ..)| router.endpoint_health(name)));
+    let (list, reports) = tokio::join!(router.list_event_logs(), reports);
+    let (list, now) = (list?, clock::now());
+    let mut found = Destinations { missing_nodes: list.missing_nodes, ..Destinations::default() };
+    for log in &list.logs {
+        found.rows.extend(log.groups.iter().map(|group| describe_group(&log.name, group)));
+        found
+            .problems
+            .extend(log.groups.iter().filter_map(|group| find_lag(&log.name, group, now)));
+    }
+    for ((name, _, kind), health) in endpoints.into_iter().zip(reports) {
+        found.problems.extend(find_failure(&name, &health, now));
+        let oldest = health.oldest_message_time.unwrap_or(now);
+        found.rows.push(DestinationStatus {
+            name,
+            kind: kind.type_name().into(),
+            waiting: health.backlog,
+            delay_seconds: now.0.saturating_sub(oldest.0) as f64 / 1000.0,
+            last_active_time: health.last_successful_send_attempt_time,
+            health: Some(health),
+            ..DestinationStatus::default()
+        });
+    }
+    Ok(found)
+}
+
+fn describe_group(log: &str, group: &GroupLag) -> DestinationStatus {
     DestinationStatus {
-        readers: own.clone().map(|position| position.readers).sum::<u32>(),
-        partitions: latest.len(),
-        waiting: latest.values().map(|position| position.waiting).sum::<u64>(),
-        delay_seconds: oldest.map_or(0.0, |oldest| now.0.saturating_sub(oldest.0) as f64 / 1000.0),
-        last_active_time: own.map(|position| position.last_active).max(),
-        ..DestinationStatus::default()
+        name: log.into(),
+        kind: EndpointKind::EventLog.type_name().into(),
+        consumer_group: Some(group.name.clone()),
+        readers: group.lag.receivers,
+        partitions: group
+            .partitions
+            .iter()
+            .filter_map(|partition| partition.sequence_number)
+            .count(),
+        waiting: group.lag.lag_events,
+        delay_seconds: group.lag.lag_seconds,
+        last_active_time: group.lag.last_active_time,
+        is_behind: group.behind_since.is_some(),
+        health: None,
     }
 }
 
-fn find_problem(destination: &DestinationStatus) -> Option<Problem> {
-    let DestinationStatus { name, waiting, health, .. } = destination;
-    let health =
-        health.as_ref().filter(|health| health.health_status == HealthStatus::Unhealthy)?;
-    let error = health.last_known_error.as_ref()?;
+fn find_lag(log: &str, group: &GroupLag, now: UnixMs) -> Option<Problem> {
+    let GroupLag { name, lag, .. } = group;
+    let since = group.behind_since?;
+    let forget =
+        format!("If that is intended, run `ironhub consumer-group forget '{name}' --log {log}`.");
+    let (summary, next_step) = match group.state {
+        GroupState::NeverRead | GroupState::Unused => {
+            (format!("Nobody reads the event log `{log}`"), forget)
+        }
+        GroupState::Stopped => {
+            (format!("The consumer group `{name}` has stopped reading `{log}`"), forget)
+        }
+        GroupState::Reading => (
+            format!(
+                "The consumer group `{name}` is {} behind in `{log}`",
+                describe_seconds(lag.lag_seconds as u64)
+            ),
+            format!("`ironhub consumer-group show '{name}'` lists its partitions."),
+        ),
+    };
+    let loss = match (lag.expired_events, group.expiry_time) {
+        (0, Some(expiry)) => {
+            format!("The first one expires in {}", describe_time_until(expiry, now))
+        }
+        (expired, _) => format!("Events that have expired unread: {expired}"),
+    };
+    let advice = format!("Events that wait: {}. {loss}. {next_step}", lag.lag_events);
+    Some(Problem::new("ConsumerBehind", &format!("{log}/{name}"), &summary, &advice, since))
+}
+
+fn find_failure(name: &str, health: &HealthReport, now: UnixMs) -> Option<Problem> {
+    let mut waiting = format!("Messages that wait: {}.", health.backlog);
+    if let Some(time) = health.give_up_time {
+        waiting +=
+            &format!(" The hub gives up on the first one in {}.", describe_time_until(time, now));
+    }
+    if health.is_paused {
+        let summary = format!("The endpoint `{name}` is paused");
+        let advice = format!("{waiting} Run `ironhub endpoint resume {name}`.");
+        return Some(Problem::new(
+            "EndpointPaused",
+            name,
+            &summary,
+            &advice,
+            health.oldest_message_time?,
+        ));
+    }
+    let error = health
+        .last_known_error
+        .as_ref()
+        .filter(|_| health.health_status == HealthStatus::Unhealthy)?;
     let summary = format!("The endpoint `{name}` is failing");
-    let advice = format!("Its last error: {error}. Messages that wait: {waiting}.");
+    let advice = format!("Its last error: {error}. {waiting}");
     Some(Problem::new("EndpointFailing", name, &summary, &advice, health.unhealthy_since?))
+}
+
+fn describe_time_until(time: UnixMs, now: UnixMs) -> String {
+    describe_seconds(time.0.saturating_sub(now.0) / 1000)
 }

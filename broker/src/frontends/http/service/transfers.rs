@@ -8,12 +8,12 @@ use serde_json::Value;
 
 use super::request::{json_reply, no_content};
 use crate::clock;
-use crate::frontends::http::HttpContext;
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::errors::{HttpError, Reply};
 use crate::frontends::http::operation::{
     Access, Call, DONE, Json, List, OBJECT, Operation, Path, READ_WRITE, Subject,
 };
+use crate::frontends::http::{HttpContext, audit};
 
 /// Imports and exports contain the keys of all devices (service-protocols.md 1.1).
 const ACCESS: Access = Access::Policy(READ_WRITE, Path("jobs"));
@@ -25,7 +25,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .doc("Create an import or export job", OBJECT)
     .body(Json("Transfer"))
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Started an import or export"),
     Operation::new("GET", &["jobs"], "list_transfers", ACCESS, |call| Box::pin(list(call)))
         .doc("List import and export jobs", &[(200, List("Object"))]),
     Operation::new("GET", &["jobs/{}"], "get_transfer", ACCESS, |call| Box::pin(get(call)))
@@ -34,7 +34,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Box::pin(cancel(call))
     })
     .doc("Cancel an import or export job", DONE)
-    .changes(Subject::Hub),
+    .changes(Subject::Hub, "Canceled the import or export {}"),
 ];
 
 /// `POST /jobs/create`: returns 200 with the job, which starts automatically.
@@ -42,8 +42,13 @@ async fn create(call: Call<'_>) -> Result<Reply, HttpError> {
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let request = TransferRequest::parse(&text)?;
     check_containers(&request, call.context)?;
+    let action = match request.direction {
+        TransferDirection::Import { .. } => "an import of devices",
+        TransferDirection::Export { without_keys: true, .. } => "an export of all devices",
+        TransferDirection::Export { .. } => "an export of all devices with their keys",
+    };
     let job = call.context.router.call(CreateTransfer { request }).await?;
-    Ok(json_reply(&job.json()))
+    Ok(audit::describe(&format!("Started {action} (job {})", job.id), json_reply(&job.json())))
 }
 
 /// Refuse invalid container URLs immediately.

@@ -41,7 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Update tags and desired properties", &[(200, Json("Twin"))])
     .body(Json("Twin"))
     .conditional()
-    .changes(Subject::Device),
+    .changes(Subject::Twin, "Changed the twin of {}"),
     Operation::new("PUT", ONE, "replace_twin", ACCESS, |call| {
         Box::pin(change(TwinUpdate::parse_replace, call))
     })
@@ -49,14 +49,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .doc("Replace tags or desired properties", &[(200, Json("Twin"))])
     .body(Json("Twin"))
     .conditional()
-    .changes(Subject::Device),
+    .changes(Subject::Twin, "Replaced the twin of {}"),
     Operation::new("POST", METHODS, "invoke_method", ACCESS, |call| Box::pin(invoke(call)))
         .role(Role::Operator)
         .doc("Call a direct method", &[(200, Json("MethodAnswer"))])
         .body(Json("Method"))
         .errors(&[504])
         .ends_with_client()
-        .changes(Subject::Device),
+        .changes(Subject::Twin, "Called a method of {}"),
 ];
 
 /// `GET /twins/…`.

@@ -4,6 +4,7 @@ use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
+use crate::device_log::{self, Cause, Event, Report};
 use crate::leader::actor::reply::Reply;
 use crate::leader::context::Admission;
 use crate::metrics::device as meters;
@@ -23,6 +24,12 @@ impl DeviceActor {
         let urgency = self.presence.rate_urgency(module);
         self.identities.context().append(live.origin(), messages, admission, urgency, done);
         self.note_activity(module, ctx);
+    }
+
+    pub(crate) fn report_rate_limit(&self) {
+        meters::count_rate_limited();
+        let report = Report::new(Event::MessageDelayed, Cause::RateLimited, "");
+        device_log::record(report.with_identity(self.identities.id(None)));
     }
 
     /// Stores messages that do not belong to a live session: those of an HTTPS request, or a will message.

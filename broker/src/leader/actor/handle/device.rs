@@ -9,10 +9,12 @@ use actix::dev::SendError;
 use ironhub_api::session::SessionRequest;
 use ironhub_api::views::{Connected, Credentials, DeviceView};
 use ironhub_domain::HubError;
+use ironhub_domain::device::rate_limit::{Usage, Volume};
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::registry::PutDevice;
+use parking_lot::Mutex;
 use scopeguard::{ScopeGuard, guard};
 use tokio::time::{sleep, timeout};
 
@@ -29,6 +31,12 @@ use crate::links::SessionPort;
 const ROUND_PAUSES: u32 = 250;
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
+/// Minutes of its rate limit that a device can use at once.
+const BURST_MINUTES: u64 = 1;
+
+/// The same for wills. Services should know when a limited device is gone, but reconnects must not get around the limit.
+const WILL_BURST_MINUTES: u64 = 2;
+
 /// The entry of an active device in the directory.
 pub(crate) struct Slot {
     addr: Addr<DeviceActor>,
@@ -36,6 +44,7 @@ pub(crate) struct Slot {
     /// The bytes that this device has written while disk space is scarce.
     written: WrittenBytes,
     used_share: UsedShare,
+    usage: Mutex<Usage>,
     /// A gateway has opened a session of the device or one of its modules.
     has_gateway: AtomicBool,
     /// A caller has stopped waiting, so the actor may work on a change although it has no handle.
@@ -51,6 +60,7 @@ impl Slot {
             context: context.clone(),
             written: WrittenBytes::default(),
             used_share: UsedShare::default(),
+            usage: Mutex::default(),
             has_gateway: AtomicBool::new(false),
             was_abandoned: AtomicBool::new(false),
             used: AtomicU64::new(0),
@@ -66,9 +76,22 @@ impl Slot {
     }
 
     /// Whether the actor must stay in memory: it has handles, or its device has written more than its share of a nearly full
-    /// disk. Otherwise a new connection would give the device another share.
+    /// disk, or has used a part of its rate limit. Otherwise a new connection would give the device another share.
     pub(crate) fn is_needed(self: &Arc<Self>) -> bool {
-        Arc::strong_count(self) > 1 || self.written.matters(self.shares())
+        Arc::strong_count(self) > 1 || self.written.matters(self.shares()) || self.exceeds_rate(0)
+    }
+
+    /// Whether the device has used its rate limit for this number of minutes.
+    fn exceeds_rate(&self, minutes: u64) -> bool {
+        let facts = self.context.facts();
+        let limit = facts.settings.load().device_rate;
+        !limit.is_zero() && self.usage.lock().exceeds(minutes, limit, facts.clock_ms())
+    }
+
+    /// The telemetry of the last minute, and whether the device has reached its limit.
+    pub(crate) fn recent_usage(&self, now_ms: u64) -> (Volume, bool) {
+        let mut usage = self.usage.lock();
+        (usage.last_minute(now_ms), usage.was_limited(now_ms))
     }
 
     pub(crate) fn was_abandoned(&self) -> bool {
@@ -119,9 +142,11 @@ impl DeviceHandle {
             return Err(HubError::Busy);
         }
         let budget = self.context().budget();
+        let mut volume = Volume::default();
         let (bytes, admission) = match &request {
             SessionRequest::SendD2c(batch) => {
                 self.check_disk_share()?;
+                volume = self.check_rate(&batch.messages, BURST_MINUTES)?;
                 let bytes = counted_bytes(&batch.messages);
                 let admission = self.has_turn().then(|| budget.admit(bytes)).flatten();
                 (bytes, Some(admission.ok_or(HubError::Busy)?))
@@ -133,6 +158,7 @@ impl DeviceHandle {
             SessionRequest::PublishWill { message, .. } => {
                 self.check_session_share()?;
                 self.slot.shares().check_telemetry()?;
+                volume = self.check_rate(std::slice::from_ref(message), WILL_BURST_MINUTES)?;
                 let bytes = counted_bytes(std::slice::from_ref(message));
                 (bytes, budget.admit(bytes))
             }
@@ -140,7 +166,7 @@ impl DeviceHandle {
         };
         let call = SessionCall { session, port, number, request, admission };
         self.slot.addr.try_send(Call::FromSession(call)).map_err(to_error)?;
-        self.count_accepted(bytes);
+        self.count_accepted(bytes, volume);
         Ok(())
     }
 
@@ -149,6 +175,19 @@ impl DeviceHandle {
     fn check_disk_share(&self) -> Result<(), HubError> {
         self.slot.shares().check_telemetry()?;
         self.slot.written.check(self.slot.shares())
+    }
+
+    /// Returns the volume of the messages, or `Busy` while the device is over its rate limit.
+    fn check_rate(&self, messages: &[D2cMessage], minutes: u64) -> Result<Volume, HubError> {
+        if self.slot.exceeds_rate(minutes) {
+            if self.slot.usage.lock().note_limited(self.context().facts().clock_ms()) {
+                // Only the actor knows the id of the device.
+                let _ = self.try_send(Call::Run(Box::new(|actor, _| actor.report_rate_limit())));
+            }
+            return Err(HubError::Busy);
+        }
+        let bytes: usize = messages.iter().map(D2cMessage::counted_size).sum();
+        Ok(Volume { messages: messages.len() as u64, bytes: bytes as u64 })
     }
 
     /// Whether the device may send telemetry now, or must wait for the next round.
@@ -183,8 +222,12 @@ impl DeviceHandle {
         self.slot.used_share.clear();
     }
 
-    /// Counts accepted bytes against the device's shares of the disk and of the round.
-    fn count_accepted(&self, bytes: usize) {
+    /// Counts accepted bytes against the device's shares of the disk and of the round, and telemetry against its rate limit.
+    fn count_accepted(&self, bytes: usize, volume: Volume) {
+        if !volume.is_zero() {
+            let facts = self.context().facts();
+            self.slot.usage.lock().add(volume, facts.settings.load().device_rate, facts.clock_ms());
+        }
         self.slot.written.add(bytes, self.slot.shares());
         self.context().facts().condition.rounds.count(&self.slot.used_share, bytes);
     }
@@ -218,9 +261,10 @@ impl DeviceHandle {
     ) -> D2cReply {
         self.check_disk_share()?;
         self.wait_for_turn().await?;
+        let volume = self.check_rate(&messages, BURST_MINUTES)?;
         let bytes = counted_bytes(&messages);
         let admission = self.context().budget().admit(bytes).ok_or(HubError::Busy)?;
-        self.count_accepted(bytes);
+        self.count_accepted(bytes, volume);
         self.ask(move |actor, reply, ctx| {
             actor.store_d2c(module, (auth, None), &messages, Some(admission), reply, ctx);
         })

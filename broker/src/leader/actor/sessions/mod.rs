@@ -170,7 +170,7 @@ impl ActorSession {
         start: SessionStart,
     ) -> Self {
         let features = Features::default();
-        let awaits_features = port.is_remote();
+        let awaits_features = port.remote_node().is_some();
         Self {
             port,
             origin,
@@ -212,7 +212,7 @@ impl ActorSession {
     }
 
     pub(super) fn is_remote(&self) -> bool {
-        self.port.is_remote()
+        self.port.remote_node().is_some()
     }
 
     pub(super) fn is_reachable(&self) -> bool {
@@ -230,7 +230,12 @@ impl ActorSession {
     pub(super) fn to_view(&self) -> ConnectionView {
         let Origin { device, module, .. } = &self.origin;
         let identity = IdentityId { device: device.clone(), module: module.clone() };
-        ConnectionView { identity, client: self.client, since: self.since }
+        ConnectionView {
+            identity,
+            client: self.client,
+            since: self.since,
+            node: self.port.remote_node(),
+        }
     }
 
     pub(super) fn proof(&self) -> Proof {

@@ -6,6 +6,7 @@ mod c2d;
 mod configurations;
 mod credentials;
 mod edge;
+mod fleet;
 mod identities;
 mod jobs;
 mod lost_partition;

@@ -11,6 +11,7 @@ use ironhub_wire::amqp::{DeliveryState, Role};
 use super::EVENTS;
 use crate::frontends::amqp::tests::client::{CHANNEL, Client};
 use crate::frontends::amqp::tests::frontend::Frontend;
+use crate::hub::test_hub::run;
 use crate::router::probe::Telemetry;
 
 fn message(body: &[u8]) -> Bytes {
@@ -219,5 +220,24 @@ fn limits_the_size_of_telemetry_in_flight() {
             sent += 1;
             assert!(sent < 100, "the hub takes whatever comes");
         }
+    });
+}
+
+#[test]
+fn a_device_over_its_rate_limit_cannot_fill_its_connection() {
+    run(|| async {
+        let amqp = Frontend::with_settings(|settings| settings.device_rate.messages = 1).await;
+        let mut client = amqp.connect_sender().await;
+        let mut last = 0;
+        for _ in 0..20 {
+            last = client.transfer(2, &message(&[0; 10_000])).await;
+        }
+        assert_eq!(outcome(&mut client).await.2, DeliveryState::Accepted);
+        let (_, refused, state) = outcome(&mut client).await;
+        assert_eq!(
+            (refused, condition(&state)),
+            (last, "com.microsoft:device-container-throttled")
+        );
+        assert_eq!(bodies(&amqp, 1).await.len(), 1);
     });
 }

@@ -1,0 +1,292 @@
+//! Counts the devices of rollouts, and begins their stages or halts them. [`RolloutPlan::decide`] has the rules.
+//!
+//! A count reads the twins of all targets. So the pause after it is a multiple of its duration, and grows while nothing changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ironhub_api::replies::changes::HubChange;
+use ironhub_domain::HubError;
+use ironhub_domain::configuration::rollout::{
+    ALL_POSITIONS, RolloutAction, RolloutCounts, RolloutPlan, RolloutProgress, RolloutState, Step,
+};
+use ironhub_domain::configuration::{Configuration, ConfigurationId, TargetCondition};
+use ironhub_domain::document::DocumentKind;
+use ironhub_domain::query::{Query, SortedPage};
+use ironhub_domain::time::UnixMs;
+use ironhub_domain::twin::Object;
+use parking_lot::Mutex;
+use tokio::time::{timeout, timeout_at};
+
+use super::{Configurator, has_modules};
+use crate::clock;
+use crate::leader::internal_error;
+use crate::metrics::hub::GaugeSet;
+
+/// The shortest pause between two counts of a rollout.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The pause as a multiple of the duration of a count, while the numbers change.
+const PAUSE_FACTOR: u32 = 5;
+
+/// While they do not, the pause is this part of the time since the last change, up to [`PAUSE_FACTOR_MAX`].
+const QUIET_DIVISOR: u32 = 10;
+const PAUSE_FACTOR_MAX: u32 = 100;
+
+/// Maximum time that a request waits for a count. It then gets an older one, or none.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Maximum time that a new start of a rollout waits for the end of the last one.
+const REMOVAL_WAIT_MAX: Duration = Duration::from_secs(3);
+/// A stage of up to this size gets its exact number of devices. The share of a larger one is close enough by chance.
+const EXACT_DEVICES_MAX: u64 = 1000;
+
+/// The newest count of each rollout.
+#[derive(Default)]
+pub(in crate::leader) struct RecentCounts {
+    entries: Mutex<BTreeMap<ConfigurationId, Entry>>,
+    /// Lets the counts for people run one at a time.
+    turn: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone, Default)]
+struct Entry {
+    count: Option<Count>,
+    /// Locked while a count for people waits or runs.
+    refresh: Arc<tokio::sync::Mutex<()>>,
+}
+
+#[derive(Clone, Copy)]
+struct Count {
+    devices: RolloutCounts,
+    time: UnixMs,
+    /// The version of the configuration that was counted.
+    version: (UnixMs, RolloutProgress),
+    reuse_until: Instant,
+}
+
+impl RecentCounts {
+    fn entry(&self, id: &ConfigurationId) -> Entry {
+        self.entries.lock().entry(id.clone()).or_default().clone()
+    }
+}
+
+impl Configurator<'_> {
+    /// Carries out the action of an operator, who may name the stage for which it is meant.
+    pub(crate) async fn control(
+        self,
+        id: &ConfigurationId,
+        action: RolloutAction,
+        stage: Option<u64>,
+    ) -> Result<Configuration, HubError> {
+        if action == RolloutAction::Resume {
+            self.wait_for_removal(id).await?;
+        }
+        self.change_progress(id, |rollout| {
+            rollout.check_stage(stage)?;
+            rollout.act(action, clock::now())
+        })
+        .await
+    }
+
+    /// A twin that still has the values from the last start of a rollout would skip the stages of the next one.
+    pub(super) async fn wait_for_removal(self, id: &ConfigurationId) -> Result<(), HubError> {
+        let state = &self.leader.state;
+        let mut changes = state.watch_documents(DocumentKind::Configuration);
+        let end = tokio::time::Instant::now() + REMOVAL_WAIT_MAX;
+        while state
+            .configuration_document(id.as_str())?
+            .is_some_and(|document| document.stored.is_being_removed())
+        {
+            if !matches!(timeout_at(end, changes.changed()).await, Ok(Ok(()))) {
+                return Err(HubError::InvalidArgument(format!(
+                    "the hub is still taking rollout {id} back from its twins; try again later, or use another id"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn recent_count(
+        self,
+        id: &ConfigurationId,
+    ) -> Result<Option<(UnixMs, RolloutCounts)>, HubError> {
+        let Ok(rollout) = self.configuration(id) else { return Ok(None) };
+        let counts = &self.leader.system()?.rollouts;
+        let Entry { count, refresh } = counts.entry(id);
+        if count.is_none_or(|count| {
+            count.version != (rollout.updated, rollout.progress())
+                || count.reuse_until < Instant::now()
+        }) {
+            if let Ok(guard) = refresh.clone().try_lock_owned() {
+                let leader = self.leader.clone();
+                // It continues if this request no longer waits. After an error, people see the time of the last count.
+                tokio::spawn(async move {
+                    let _guards = (guard, leader.system()?.rollouts.turn.lock().await);
+                    leader.configurator().count_devices(&rollout).await
+                });
+            }
+            let _ = timeout(WAIT_MAX, refresh.lock()).await;
+        }
+        Ok(counts.entry(id).count.map(|count| (count.time, count.devices)))
+    }
+
+    async fn count_devices(self, rollout: &Configuration) -> Result<RolloutCounts, HubError> {
+        let (start, time) = (Instant::now(), clock::now());
+        let state = format!("rollouts.[[{}]].state", rollout.id);
+        let query = select_targets(
+            rollout,
+            &format!("{state} AS state, COUNT() AS devices"),
+            &format!("GROUP BY {state}"),
+        );
+        let groups = self.leader.queries().groups(&query).await?;
+        let counts = groups.iter().filter_map(|row| {
+            Some((row.get("state")?.as_str()?.to_owned(), row.get("devices")?.clone()))
+        });
+        let devices =
+            serde_json::from_value(Object::from_iter(counts).into()).map_err(internal_error)?;
+        let reuse_until = Instant::now() + PAUSE_MIN.max(start.elapsed() * PAUSE_FACTOR);
+        let count =
+            Count { devices, time, version: (rollout.updated, rollout.progress()), reuse_until };
+        self.leader
+            .system()?
+            .rollouts
+            .entries
+            .lock()
+            .entry(rollout.id.clone())
+            .or_default()
+            .count = Some(count);
+        Ok(devices)
+    }
+
+    /// Moves the running rollouts through their stages, until dropped.
+    pub(crate) async fn follow_plans(self) {
+        let gauges = GaugeSet::new();
+        let mut changes = self.leader.state.watch_documents(DocumentKind::Configuration);
+        let mut last = (Instant::now(), Vec::new());
+        loop {
+            changes.mark_unchanged();
+            let start = Instant::now();
+            let pause = match self.review_plans(&gauges).await {
+                Ok(counts) if counts.is_empty() => Duration::MAX,
+                Ok(counts) => {
+                    if counts != last.1 {
+                        last = (start, counts);
+                    }
+                    let duration = start.elapsed();
+                    (last.0.elapsed() / QUIET_DIVISOR)
+                        .clamp(duration * PAUSE_FACTOR, duration * PAUSE_FACTOR_MAX)
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "failed to count the devices of a rollout; it will be retried");
+                    start.elapsed()
+                }
+            };
+            let _ = timeout(pause.max(PAUSE_MIN), changes.changed()).await;
+        }
+    }
+
+    /// Takes one step of each running rollout, and returns their counts.
+    async fn review_plans(self, gauges: &GaugeSet) -> Result<Vec<RolloutCounts>, HubError> {
+        let rollouts = self.configurations()?;
+        let recent = &self.leader.system()?.rollouts;
+        recent.entries.lock().retain(|id, _| rollouts.iter().any(|rollout| rollout.id == *id));
+        let planned = Vec::from_iter(
+            rollouts.iter().filter_map(|rollout| Some((rollout, rollout.plan.as_ref()?))),
+        );
+        gauges.set_rollouts(planned.iter().map(|(rollout, _)| {
+            (*rollout, recent.entry(&rollout.id).count.map(|count| count.devices))
+        }));
+        let mut all = Vec::new();
+        for (rollout, plan) in planned {
+            if rollout.progress().state == RolloutState::Running {
+                // A leader that does not know the newest stage would count its devices as waiting.
+                self.leader.spread_facts().await?;
+                let counts = self.count_devices(rollout).await?;
+                self.take_step(rollout, plan, &counts).await?;
+                all.push(counts);
+            }
+        }
+        Ok(all)
+    }
+
+    async fn take_step(
+        self,
+        rollout: &Configuration,
+        plan: &RolloutPlan,
+        counts: &RolloutCounts,
+    ) -> Result<(), HubError> {
+        let (id, before) = (&rollout.id, rollout.progress());
+        let after = match plan.decide(&before, counts, clock::now()) {
+            Step::Change(progress) => progress,
+            Step::BeginStage { percent, devices } => before
+                .begin_stage(self.find_threshold(rollout, percent, devices).await?, clock::now()),
+        };
+        let stored = self.change_progress(id, |current| {
+            // A change during the count, such as a pause, starts the next review.
+            if current == rollout {
+                current.progress = Some(after);
+            }
+            Ok(())
+        });
+        let is_stored = stored.await?.progress() == after;
+        let summary = match after.state {
+            _ if !is_stored || after.changed == before.changed => return Ok(()),
+            RolloutState::Halted => format!(
+                "Halted the rollout {id}: {} of {} devices have failed",
+                counts.failed,
+                counts.reached()
+            ),
+            RolloutState::Completed => format!("Completed the rollout {id}"),
+            _ => {
+                format!("Began stage {} of {} of the rollout {id}", after.stage, plan.stages.len())
+            }
+        };
+        tracing::info!(%id, state = after.state.text(), stage = after.stage, ?counts, "rollout changed");
+        let change = HubChange {
+            time: after.changed,
+            operation: "follow_rollout".into(),
+            ids: id.to_string(),
+            summary,
+            ..HubChange::default()
+        };
+        self.leader.record_change(change).await;
+        Ok(())
+    }
+
+    /// The threshold below which this share of the targets has its positions.
+    async fn find_threshold(
+        self,
+        rollout: &Configuration,
+        percent: f64,
+        devices: u64,
+    ) -> Result<u64, HubError> {
+        let by_chance = (ALL_POSITIONS as f64 * percent / 100.0) as u64;
+        if by_chance == ALL_POSITIONS || !(1..=EXACT_DEVICES_MAX).contains(&devices) {
+            return Ok(by_chance);
+        }
+        let query = select_targets(rollout, &format!("rollouts.[[{}]].position", rollout.id), "");
+        let page = SortedPage {
+            column: "position".into(),
+            rows_max: devices as usize,
+            ..SortedPage::default()
+        };
+        let rows = self.leader.queries().sort(&query, &page).await?.rows;
+        let last = rows.values().filter_map(|row| row.get("position")?.as_u64()).max();
+        Ok(last.map_or(by_chance, |last| last + 1))
+    }
+}
+
+/// A query that includes all targets of a rollout. Their condition only lets it use an index, so it is left out if it is too long.
+fn select_targets(rollout: &Configuration, columns: &str, end: &str) -> String {
+    let select = format!(
+        "SELECT {columns} FROM devices{}",
+        if has_modules(rollout) { ".modules" } else { "" }
+    );
+    let narrow = match rollout.target().condition {
+        TargetCondition::Where(condition) => Some(format!("{select} WHERE {condition} {end}")),
+        TargetCondition::All | TargetCondition::Nothing => None,
+    };
+    narrow.filter(|text| Query::parse(text).is_ok()).unwrap_or_else(|| format!("{select} {end}"))
+}

@@ -1,0 +1,202 @@
+//! The list of changes. Each one is a document, whose id is its kind and its *key*. Keys have the newest change first.
+//!
+//! An entry is written after its change, which may be in another partition. If its node fails in between, only the log of that node has it.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use backon::{ConstantBuilder, Retryable};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use ironhub_api::replies::Json;
+use ironhub_api::replies::changes::{ChangeKind, ChangePage, HubChange};
+use ironhub_api::requests::hub::{ChangeSearch, StoreChange};
+use ironhub_domain::HubError;
+use ironhub_domain::document::{Document, DocumentKind};
+use ironhub_domain::ids::PartitionId;
+use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::version::ClusterVersion;
+use tokio::sync::Semaphore;
+
+use super::SystemRecords;
+use crate::leader::{HubState, Leader, internal_error, run_blocking};
+use crate::partition::reader::hub_error;
+use crate::partition::records;
+
+/// The size of each kind of changes above which the oldest are deleted. A change has about 300 bytes.
+const KIND_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// The size is checked after this many new bytes.
+const TRIM_BYTES: usize = KIND_BYTES_MAX / 16;
+
+const DELETIONS_AT_ONCE: usize = 64;
+
+/// A page ends when the search has read this many bytes of one kind.
+const SEARCH_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// Time for which a request waits for its entry.
+const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The entry is then tried again for five minutes.
+const RETRIES: ConstantBuilder =
+    ConstantBuilder::new().with_delay(Duration::from_secs(2)).with_max_times(150);
+
+/// Limits the entries of this node that are not stored yet.
+static UNSTORED: Semaphore = Semaphore::const_new(4096);
+
+impl Leader {
+    /// Adds a change to the list. Usually returns when it is stored.
+    pub(crate) async fn record_change(&self, change: HubChange) {
+        if self.cluster_version() < ClusterVersion::V0_2 {
+            return;
+        }
+        let id =
+            format!("{}/{:016x}{:08x}", change.kind.label(), !change.time.0, rand::random::<u32>());
+        let request = StoreChange { id, change: Json(change) };
+        let leader = Self::new(self.state.clone());
+        let task = tokio::spawn(async move {
+            let stored = match UNSTORED.try_acquire() {
+                Ok(_permit) => {
+                    (|| leader.call(request.clone())).retry(RETRIES).sleep(tokio::time::sleep).await
+                }
+                Err(_) => Err(HubError::Busy),
+            };
+            if let Err(error) = stored {
+                tracing::warn!(%error, change = ?request.change.0, "failed to store an entry of the list of changes");
+            }
+        });
+        let _ = tokio::time::timeout(WAIT_MAX, task).await;
+    }
+}
+
+impl SystemRecords<'_> {
+    pub(in crate::leader) async fn store_change(
+        self,
+        id: &str,
+        change: &HubChange,
+    ) -> Result<(), HubError> {
+        let body = serde_json::to_vec(change).map_err(internal_error)?;
+        self.leader.system()?.change_bytes.send_modify(|bytes| *bytes += body.len());
+        self.put_document(
+            DocumentKind::Change,
+            id,
+            body.into(),
+            PutMode::CreateOrUpdate(IfMatch::Any),
+        )
+        .await
+        .map(drop)
+    }
+
+    pub(in crate::leader) async fn list_changes(
+        self,
+        search: ChangeSearch,
+    ) -> Result<ChangePage, HubError> {
+        let state = self.leader.state.clone();
+        self.leader.queries().read(move || read_page(&state, &search)).await?
+    }
+
+    /// Deletes the oldest changes, until dropped.
+    pub(super) async fn trim_changes(self) {
+        let Ok(mut written) = self.leader.system().map(|system| system.change_bytes.subscribe())
+        else {
+            return;
+        };
+        loop {
+            let next = *written.borrow() + TRIM_BYTES;
+            if let Err(error) = self.delete_changes_above(KIND_BYTES_MAX).await {
+                tracing::warn!(%error, "failed to delete old changes");
+            }
+            // The sender lives as long as this term.
+            let _ = written.wait_for(|bytes| *bytes >= next).await;
+        }
+    }
+
+    pub(in crate::leader) async fn delete_changes_above(
+        self,
+        bytes_max: usize,
+    ) -> Result<(), HubError> {
+        for kind in ChangeKind::ALL {
+            let state = self.leader.state.clone();
+            let find = move || {
+                let mut bytes = 0;
+                let mut surplus = Vec::new();
+                let visited = visit(&state, kind, "", |_, document| {
+                    bytes += document.body.len();
+                    surplus.extend((bytes > bytes_max).then(|| document.id.clone()));
+                    ControlFlow::Continue(())
+                });
+                visited.map(|()| surplus)
+            };
+            let delete = |id: String| async move {
+                self.delete_document(DocumentKind::Change, &id, IfMatch::Any).await
+            };
+            stream::iter(run_blocking(find).await??)
+                .map(Ok)
+                .try_for_each_concurrent(DELETIONS_AT_ONCE, delete)
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+fn read_page(state: &HubState, search: &ChangeSearch) -> Result<ChangePage, HubError> {
+    let text = search.text.to_lowercase();
+    let mut found = Vec::new();
+    // The last keys of the kinds that may have more. The page is complete only up to the first of them.
+    let mut ends = Vec::new();
+    for kind in
+        ChangeKind::ALL.into_iter().filter(|kind| search.kind.is_none_or(|wanted| wanted == *kind))
+    {
+        let (mut bytes, count_max) = (0, found.len() + search.max);
+        visit(state, kind, &search.after, |key, document| {
+            bytes += document.body.len();
+            let change = serde_json::from_slice(&document.body)
+                .ok()
+                .filter(|change| contains(change, &text));
+            found.extend(change.map(|change| (key.to_owned(), change)));
+            if found.len() <= count_max && bytes < SEARCH_BYTES_MAX {
+                return ControlFlow::Continue(());
+            }
+            ends.push(key.to_owned());
+            ControlFlow::Break(())
+        })?;
+    }
+    found.sort_by(|(a, _), (b, _)| a.cmp(b));
+    if found.len() > search.max {
+        ends.push(found[search.max - 1].0.clone());
+    }
+    let continuation = ends.into_iter().min();
+    found.retain(|(key, _)| continuation.as_ref().is_none_or(|end| key <= end));
+    Ok(ChangePage { changes: found.into_iter().map(|(_, change)| change).collect(), continuation })
+}
+
+fn contains(change: &HubChange, text: &str) -> bool {
+    let parts = [&change.summary, &change.ids, &change.policy].into_iter();
+    parts
+        .chain(&change.person)
+        .chain(&change.address)
+        .any(|part| part.to_lowercase().contains(text))
+}
+
+/// Visits the changes of a kind after a key, with their keys.
+fn visit(
+    state: &HubState,
+    kind: ChangeKind,
+    after: &str,
+    mut visit: impl FnMut(&str, &Document) -> ControlFlow<()>,
+) -> Result<(), HubError> {
+    let prefix = format!("{}/", kind.label());
+    let after = format!("{prefix}{after}");
+    records::visit_documents(
+        state.store(),
+        PartitionId::System,
+        DocumentKind::Change,
+        Some(&after),
+        |document| {
+            document
+                .id
+                .strip_prefix(&prefix)
+                .map_or(ControlFlow::Break(()), |key| visit(key, &document))
+        },
+    )
+    .map_err(hub_error)
+}
