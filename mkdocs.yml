@@ -48,9 +48,12 @@ nav:
       - guides/migration.md
   - Features:
       - features/console.md
+      - features/fleet.md
+      - features/event-logs.md
       - features/routing.md
       - features/queries.md
       - features/jobs.md
+      - features/rollouts.md
       - features/configurations.md
       - features/provisioning.md
       - features/storage.md
@@ -66,6 +69,7 @@ nav:
       - operations/connections.md
       - operations/backup.md
       - operations/keys.md
+      - operations/changes.md
       - operations/sizing.md
       - operations/loadtest.md
       - Runbooks:
@@ -75,10 +79,13 @@ nav:
           - operations/runbooks/certificate-expires.md
           - operations/runbooks/clock-unconfirmed.md
           - operations/runbooks/connections-refused.md
+          - operations/runbooks/consumer-behind.md
+          - operations/runbooks/devices-rate-limited.md
           - operations/runbooks/disk-almost-full.md
           - operations/runbooks/disk-slow.md
           - operations/runbooks/down.md
           - operations/runbooks/endpoint-failing.md
+          - operations/runbooks/endpoint-paused.md
           - operations/runbooks/files-damaged.md
           - operations/runbooks/files-lost.md
           - operations/runbooks/files-missing.md
@@ -100,6 +107,7 @@ nav:
           - operations/runbooks/replica-failed.md
           - operations/runbooks/replicas-differ.md
           - operations/runbooks/restarts.md
+          - operations/runbooks/rollout-halted.md
           - operations/runbooks/telemetry-refused.md
           - operations/runbooks/writes-refused.md
   - Reference:

@@ -39,21 +39,23 @@ def hub(new_hub, tmp_path):
     return running
 
 
-def test_firmware_reaches_the_fleet_only_after_the_canary(hub, terminals):
-    start, tag, upload, roll_out, progress, bad_image = blocks("docs/guides/firmware.md")
+def test_firmware_reaches_the_fleet_only_after_the_first_stage(hub, terminals):
+    start, tag, upload, roll_out, progress, bad_image, roll_back = blocks("docs/guides/firmware.md")
     devices = terminals.start(f"{SHELL}{start}wait")
     devices.expect("'version': '1.0'", 3)
-    assert "fleet: 2 of 2 updated" in terminals.run(SHELL + tag + upload + roll_out)
+    assert "completed" in terminals.run(SHELL + tag + upload + roll_out)
     image = gzip.decompress((terminals.folder / "2.0.gz").read_bytes())
     assert "2.0\t3" in terminals.run(SHELL + progress)
 
-    stopped = terminals.run(SHELL + bad_image, status=1)
-    assert "canary-1\tNot a gzipped file" in stopped and "fleet:" not in stopped
-    desired = terminals.run(
-        'ironhub query "SELECT properties.desired.firmware.version FROM devices WHERE IS_DEFINED(tags.stage)"'
-    )
-    assert desired.split() == ["2.0"] * 3
-    for device in ("canary-1", "fleet-1", "fleet-2"):
+    def desired_versions():
+        query = "SELECT properties.desired.firmware.version FROM devices WHERE tags.model = 'pump'"
+        return sorted(terminals.run(f'ironhub query "{query}"').split())
+
+    assert "halted" in terminals.run(SHELL + bad_image, status=1)
+    assert desired_versions() == ["2.0", "2.0", "2.1"]
+    assert terminals.run(SHELL + roll_back).count("Not a gzipped file") == 1
+    until(lambda: desired_versions() == ["2.0"] * 3, "the rollback")
+    for device in ("pump-1", "pump-2", "pump-3"):
         assert (terminals.folder / "devices" / device / "firmware").read_bytes() == image
 
 
