@@ -6,14 +6,17 @@ import { cluster } from "./pages/cluster.js";
 import { device } from "./pages/device.js";
 import { createDevice } from "./pages/device_forms.js";
 import { devices } from "./pages/devices.js";
+import { endpoint } from "./pages/endpoint.js";
 import { enrollment, enrollmentGroup } from "./pages/enrollment.js";
+import { eventLog } from "./pages/event_log.js";
+import { eventLogs } from "./pages/event_logs.js";
 import { jobs } from "./pages/jobs.js";
 import { message } from "./pages/message.js";
 import { messages } from "./pages/messages.js";
 import { outage } from "./pages/outage.js";
 import { overview } from "./pages/overview.js";
 import { provisioning } from "./pages/provisioning.js";
-import { routes } from "./pages/routes.js";
+import { route, routes } from "./pages/routes.js";
 import { settings } from "./pages/settings.js";
 import { signIn, useLink } from "./pages/sign_in.js";
 import { TOKEN, call } from "./parts/api.js";
@@ -32,7 +35,11 @@ const PAGES = [
   { path: "address", open: clientAddress, section: "devices" },
   { path: "messages", open: messages, label: "Messages", key: "m", role: "operator" },
   { path: "message", open: message, section: "messages", role: "operator" },
+  { path: "event-logs", open: eventLogs, label: "Event logs", key: "e" },
+  { path: "event-log", open: eventLog, section: "event-logs" },
   { path: "routes", open: routes, label: "Routes", key: "r" },
+  { path: "route", open: route, section: "routes", role: "owner" },
+  { path: "endpoint", open: endpoint, section: "routes" },
   { path: "jobs", open: jobs, label: "Rollouts and jobs", key: "j", role: "operator" },
   { path: "provisioning", open: provisioning, label: "Provisioning", key: "p", role: "operator" },
   { path: "enrollment-group", open: enrollmentGroup, section: "provisioning", role: "operator" },

@@ -27,6 +27,7 @@ PAGES = [
     ("device?id=watched", ".stream li"),
     ("messages", ROWS),
     ("messages?id=m-1", ROWS),
+    ("event-logs", ROWS),
     ("routes", ROWS),
     ("jobs", ".empty"),
     ("cluster", ".cells"),

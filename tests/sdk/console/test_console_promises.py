@@ -183,7 +183,7 @@ def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owne
         },
     )
     device = hub.device("siren")
-    owner.open("routes")
+    owner.open("route?id=both")
     owner.click("Edit both")
     owner.scope.get_by_label("alarms").uncheck()
     owner.click("Save")
@@ -196,7 +196,8 @@ def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owne
     device.until_logged("no_route", None)
     with eventhub.receiving(hub, "0", {"connection_string": routing.connection_string(hub, "alarms")}) as receiver:
         until(receiver.started.is_set, "the receiver")
-        owner.click("Delete the endpoint alarms")
+        owner.open("event-log?id=alarms")
+        owner.click("Delete the event log alarms")
         owner.sees("This disconnects 1 receiver.", "dialog")
         delete_by_name(owner, "alarms")
         receiver.wait_for_error()
@@ -212,7 +213,7 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
         },
     )
     device = hub.device("sender")
-    owner.open("routes")
+    owner.open("route?id=r")
     with sdk_device(device) as client:
         for body in ("1", "2"):
             client.send_message(json_message(body))
@@ -223,6 +224,7 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
         owner.submit("Delete")
         client.send_message(json_message("3"))
         device.until_logged("no_route", None)
+    owner.open("endpoint?id=hook")
     owner.click("Delete the endpoint hook")
     owner.sees("It has 2 waiting messages.", "dialog")
     owner.click("Cancel")
@@ -236,6 +238,8 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
     routing.put(hub, {**document, "routes": []})
     owner.click("Delete the endpoint hook")
     owner.sees("It has 1 waiting message.", "dialog")
+    # The page may ask for the health while the endpoint is deleted.
+    owner.expected_failures = {404}
     delete_by_name(owner, "hook")
     routing.put(hub, document)
     assert routing.health(hub, "hook")["backlog"] == 0
@@ -249,7 +253,7 @@ def test_deleted_consumer_group_loses_its_receivers_and_no_message(hub, owner):
     before = eventhub.read_all(hub)
     with eventhub.receiving(hub, "0", {"group": "billing"}) as receiver:
         until(receiver.started.is_set, "the receiver")
-        owner.open("routes")
+        owner.open("event-log?id=events&group=billing")
         owner.click("Delete the consumer group billing")
         owner.sees("This disconnects 1 receiver.", "dialog")
         owner.submit("Delete")

@@ -21,6 +21,8 @@ class Webhook:
     def __init__(self, answers=lambda number, events: 200, certificate=None):
         self.answers = answers
         self.scheme = "https" if certificate else "http"
+        # The body of each response.
+        self.body = b""
         self.requests = []
         self.accepted = []
         self.unsigned = []
@@ -55,8 +57,9 @@ class Webhook:
                     webhook.release.wait()
                     return
                 self.send_response(status)
-                self.send_header("Content-Length", "0")
+                self.send_header("Content-Length", str(len(webhook.body)))
                 self.end_headers()
+                self.wfile.write(webhook.body)
 
             def log_message(self, *_):
                 pass

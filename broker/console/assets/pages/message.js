@@ -16,8 +16,8 @@ import {
 } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address } from "../parts/state.js";
+import { TYPES, destinationAddress } from "./destinations.js";
 
-const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
 const READING = { read: "has read it", unread: "has not read it yet", passed: "has a receiver that started behind it" };
 const CREDENTIALS = {
   hub: "the key of a policy",
@@ -59,7 +59,7 @@ export function message(visit) {
 
 /** @param {any} destination */
 function isFailing({ state, health }) {
-  return state === "waiting" && health?.healthStatus === "unhealthy";
+  return state === "waiting" && health?.healthStatus === "unhealthy" && !health.isPaused;
 }
 
 /** @param {any} trace */
@@ -86,7 +86,9 @@ function describe({ error, destinations, routes }) {
     ? " has failed too often."
     : isFailing(trouble)
       ? ` is failing: ${visible(trouble.health.lastKnownError)}.`
-      : " has not got it yet.";
+      : trouble.health?.isPaused
+        ? " is paused."
+        : " has not got it yet.";
   return [summary, " The ", name(trouble), reason];
 }
 
@@ -158,7 +160,7 @@ function traceView(trace) {
             return step(
               it.time ? after(it.time) : it.state === "waiting" && "waiting",
               kind,
-              [h("span.mono", it.name), ` ${TYPES[it.type]}`],
+              [h("a.link.mono", { href: destinationAddress(it) }, it.name), ` ${TYPES[it.type]}`],
               content,
             );
           }),
@@ -225,6 +227,7 @@ function destinationView(destination) {
       ];
     case "waiting": {
       const line = ahead ? `It waits behind ${count(ahead, "message")}.` : "It is the next message.";
+      if (health?.isPaused) return ["wait", h("p", `${line} The endpoint is paused.`)];
       if (!isFailing(destination))
         return [
           "wait",
@@ -238,6 +241,7 @@ function destinationView(destination) {
             "p",
             `${line} The endpoint has failed since ${clock(health.unhealthySince ?? health.lastKnownErrorTime, 6)}, last at ${clock(health.lastKnownErrorTime, 6)}. The hub tries again.`,
           ),
+          h("p", h("a.link", { href: destinationAddress(destination) }, "Examine and repair the endpoint")),
         ),
       ];
     }

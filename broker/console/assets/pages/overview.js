@@ -3,22 +3,15 @@
 import { call } from "../parts/api.js";
 import { chart } from "../parts/chart.js";
 import { deviceLink, head, section, segmented, state, table, whenLoaded } from "../parts/controls.js";
-import { ago, capital, clock, count, duration, number, sentence, visible, word } from "../parts/format.js";
+import { ago, capital, clock, duration, number, sentence, visible, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, app, now } from "../parts/state.js";
+import { destinationsView } from "./destinations.js";
 import { firstMinute } from "./first_minute.js";
 import { describeEvent } from "./nodes.js";
 import { outage } from "./outage.js";
+import { problemButton } from "./problem_places.js";
 
-const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
-/** The pages on which people can work on a problem. All others lead to the cluster. */
-const PLACES = {
-  ProvisioningFailing: "provisioning",
-  EndpointFailing: "routes",
-  MessagesDropped: "routes",
-  LoginsRefused: "",
-  TelemetryRefused: "",
-};
 const VERBS = {
   put: "saved",
   patch: "changed",
@@ -33,8 +26,6 @@ const VERBS = {
   cancel: "canceled",
   reset: "reset",
 };
-/** A consumer group that is further behind counts as late. */
-const LATE_SECONDS = 60;
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function overview(visit) {
@@ -101,7 +92,6 @@ export function problemsView({ problems, cluster }) {
         const { name, subject, severity, summary, advice, since, nodes } = problem;
         const isOfSome =
           nodes.length > 0 && nodes.length < cluster.nodes.filter((node) => node.state !== "down").length;
-        const place = PLACES[name] ?? "cluster";
         const when = since && ` since ${clock(since)} (${duration(Math.round((now() - Date.parse(since)) / 1000))})`;
         return h(
           "li",
@@ -112,7 +102,7 @@ export function problemsView({ problems, cluster }) {
             h("p", h("strong", sentence(summary), isOfSome && ` on node ${nodes.join(" and ")}`), when),
             h("p", sentence(advice)),
           ),
-          place && !location.pathname.endsWith(place) && h("a.button", { href: address(place) }, `Show ${place}`),
+          problemButton(problem),
         );
       }),
     )
@@ -132,36 +122,6 @@ function listFigures({ figures, devices }, history) {
     hasBacklog && { name: "waiting", label: "Waiting", note: "for webhooks and storage" },
   ];
   return rows.filter(Boolean).map((row) => ({ ...row, value: figures[row.name] }));
-}
-
-/** @param {any[] | null} destinations */
-export function destinationsView(destinations) {
-  if (!destinations) return h("p.empty", "A part of the hub does not answer, so the delays are unknown.");
-  return table(
-    "Destinations",
-    ["Destination", "Type", ">Waiting", ">Behind", "State"],
-    destinations.map((it) => ({
-      key: `${it.name} ${it.consumerGroup}`,
-      cells: [
-        h("code", it.name, it.consumerGroup && ` / ${it.consumerGroup}`),
-        h("span.quiet", TYPES[it.type]),
-        it.partitions ? number(it.waiting) : "–",
-        it.partitions ? duration(it.delaySeconds) : "–",
-        destinationState(it),
-      ],
-    })),
-  );
-}
-
-/** @param {any} destination */
-function destinationState({ health, readers, waiting, delaySeconds, lastActiveTime }) {
-  if (health?.healthStatus === "unhealthy") return state("bad", visible(health.lastKnownError));
-  if (health) return health.delivered || waiting ? state("good", "Delivering") : state("off", "Nothing to deliver yet");
-  if (!readers) return state("off", lastActiveTime ? `Last read ${ago(lastActiveTime)}` : "No receiver");
-  return state(
-    delaySeconds > LATE_SECONDS ? "warn" : "good",
-    `${delaySeconds > LATE_SECONDS ? "Late" : "Reading"}, ${count(readers, "receiver")}`,
-  );
 }
 
 /** @param {any[]} changes */

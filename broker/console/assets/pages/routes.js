@@ -1,477 +1,247 @@
-// Routes, their endpoints, and a test message.
+// Where do messages go, and do they arrive? The lists of routes, endpoints and enrichments, and the page of one route.
 
-import { call, exchange, ifMatch, path } from "../parts/api.js";
-import { button, failure, head, needsRole, section, snippet, state, table, whenLoaded } from "../parts/controls.js";
-import { confirmDeletion, openForm, questioner, readJson, readLines, readProperties } from "../parts/dialog.js";
-import { capital, command, count, visible, word } from "../parts/format.js";
+import {
+  button,
+  crumbs,
+  currentTab,
+  facts,
+  head,
+  needsRole,
+  recordList,
+  section,
+  state,
+  tabContent,
+  tabs,
+  whenLoaded,
+} from "../parts/controls.js";
+import { capital, command, visible, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { app, hasRole, redraw } from "../parts/state.js";
-import { routesView } from "./message.js";
-import { destinationsView } from "./overview.js";
+import { address, app, hasRole } from "../parts/state.js";
+import {
+  TYPES,
+  destinationsView,
+  endpointLinks,
+  findNamed,
+  isSame,
+  listEndpointStates,
+  listTroubles,
+  readRouting,
+  refresher,
+} from "./destinations.js";
+import { createEndpoint } from "./endpoint_forms.js";
+import { problemsView } from "./overview.js";
+import { SOURCES, deleteEnrichment, deleteRoute, editEnrichment, editRoute, toggleFallback } from "./route_forms.js";
+import { testForm } from "./route_test.js";
 
-const SOURCES = {
-  DeviceMessages: "Messages from devices",
-  TwinChangeEvents: "Twin changes",
-  DeviceLifecycleEvents: "Created and deleted devices",
-  DeviceConnectionStateEvents: "Connects and disconnects",
-  DeviceJobLifecycleEvents: "Jobs",
+const FALLBACK = "$fallback";
+const PROBLEMS = ["EndpointFailing", "EndpointPaused", "MessagesDropped", "ConsumerBehind"];
+const TABS = {
+  routes: { label: "Routes", open: routesTab, command: "ironhub route list" },
+  enrichments: { label: "Enrichments", open: enrichmentsTab, command: "ironhub route show" },
+  test: { label: "Test a message", open: testTab, command: "ironhub route test" },
 };
-/** The lists of endpoints in the routing document. */
-const LISTS = { eventHubs: "event log", webhooks: "webhook", storageContainers: "blob storage" };
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function routes(visit) {
-  const delays = () =>
-    section(
-      "Destinations and their delay",
-      null,
-      whenLoaded(app.status, ({ destinations }) => destinationsView(destinations)),
-    );
   if (!hasRole("owner")) {
-    return {
-      title: "Routes",
-      command: () => "ironhub status",
-      view: () => [head("Routes"), delays(), needsRole("owner", "The routes themselves need")],
-    };
-  }
-  const routing = visit.poll(async (signal) => {
-    const { json, headers } = await exchange("GET", "/routing", { signal });
-    return { document: json, etag: headers.get("etag") };
-  }, 5);
-  const refresh = () => (routing.refresh(), app.status.refresh());
-  const test = testForm();
-  const routingView = (/** @type {any} */ data) => {
-    const { routes, fallbackRoute, enrichments } = data.document;
-    const enabled = routes.filter(({ isEnabled }) => isEnabled).length;
-    const rest = fallbackRoute.isEnabled ? ["go to the event log ", h("span.mono", "events"), "."] : "are dropped.";
-    return [
+    const view = ({ destinations }) => [
       head(
-        enabled
-          ? [
-              `${capital(word(enabled))} ${enabled === 1 ? "route selects" : "routes select"} messages. All others `,
-              rest,
-            ]
-          : ["All messages ", rest],
+        describeTroubles() ?? (destinations ? "No endpoint is failing now." : "The state of the endpoints is unknown."),
       ),
-      section(
-        "Routes",
-        button("Create route…", () => editRoute(data, null, refresh), {
-          style: "primary",
-          command: "ironhub route create NAME --endpoint events",
-        }),
-        table(
-          "Routes",
-          ["Route", "Source", "Condition", "Endpoints", "State", "~Actions"],
-          [...routes.map((it) => routeRow(data, it, refresh)), fallbackRow(data, refresh)],
-        ),
-      ),
-      test(data.etag),
-      section(
-        "Endpoints",
-        button("Create endpoint…", () => createEndpoint(data, refresh), { command: "ironhub endpoint list" }),
-        table(
-          "Endpoints",
-          ["Endpoint", "Type", "Address", "~Actions"],
-          listEndpoints(data).map((it) => endpointRow(it, refresh)),
-          "Only the built-in event log exists. Create an endpoint to send messages to a webhook, to blobs, or to another event log.",
-        ),
-      ),
-      enrichments.length > 0 &&
-        section(
-          "Enrichments",
-          null,
-          table(
-            "Enrichments",
-            ["Property", "Value", "Endpoints"],
-            enrichments.map(({ key, value, endpointNames }) => ({
-              cells: [h("code", key), h("code", value), endpointNames.join(", ")],
-            })),
-          ),
-        ),
-      delays(),
-      section(
-        "Consumer groups",
-        button("Create consumer group…", () => createGroup(refresh), { command: "ironhub consumer-group create NAME" }),
-        groupsView(refresh),
-      ),
+      routingProblemsView(),
+      section("Endpoints", null, endpointsView()),
+      needsRole("owner", "The routes themselves need"),
+    ];
+    return { title: "Routes", command: () => "ironhub status", view: () => whenLoaded(app.status, view) };
+  }
+  const routing = visit.poll(readRouting, 5);
+  const content = tabContent(visit, TABS, routing);
+  const view = (/** @type {any} */ data) => {
+    const troubles = describeTroubles();
+    return [
+      head(troubles ?? describeRoutes(data), troubles && describeRoutes(data)),
+      routingProblemsView(),
+      tabs(visit, TABS, { counts: { enrichments: data.enrichments.length } }),
+      content(),
     ];
   };
-  return { title: "Routes", command: () => "ironhub route list", view: () => whenLoaded(routing, routingView) };
+  return {
+    title: "Routes",
+    command: () => TABS[currentTab(visit, TABS)].command,
+    keys: [["j k", "move"]],
+    view: () => whenLoaded(routing, view),
+  };
+}
+
+function describeTroubles() {
+  const [first, ...rest] = listTroubles();
+  const more =
+    rest.length > 0 &&
+    ` ${capital(word(rest.length))} more ${rest.length > 1 ? "endpoints need" : "endpoint needs"} attention.`;
+  return first && [`The ${TYPES[first.type]} `, h("span.mono", first.name), ` ${first.text}.`, more];
 }
 
 /** @param {any} routing */
-function listEndpoints({ document }) {
-  return Object.entries(LISTS).flatMap(([list, type]) =>
-    document.endpoints[list].map((/** @type {any} */ it) => ({ ...it, type })),
-  );
+function describeRoutes({ routes, fallbackRoute }) {
+  const enabled = routes.filter(({ isEnabled }) => isEnabled).length;
+  return [
+    enabled
+      ? `${capital(word(enabled))} ${enabled === 1 ? "route selects" : "routes select"} messages. All others `
+      : "All messages ",
+    fallbackRoute.isEnabled ? ["go to the event log ", h("span.mono", "events"), "."] : "are dropped.",
+  ];
 }
 
-/** The fate of the messages that a route no longer selects. @param {any} routing @param {any} route */
-function describeRest({ document }, { source }) {
-  const isCaught = source === "DeviceMessages" && document.fallbackRoute.isEnabled;
-  return `Those that match no other route ${isCaught ? "go to the event log events" : "are acknowledged and dropped"}.`;
+/** @param {string[]} [names] only the problems of these endpoints */
+function routingProblemsView(names) {
+  const status = app.status.data;
+  const isShown = ({ name, subject }) =>
+    PROBLEMS.includes(name) && (names?.some((it) => isSame(it, subject.split("/")[0])) ?? true);
+  return status && problemsView({ ...status, problems: status.problems.filter(isShown) });
+}
+
+/** @param {string[]} [names] by default all */
+function endpointsView(names) {
+  const rows = listEndpointStates().filter(({ name }) => names?.some((it) => isSame(it, name)) ?? true);
+  return whenLoaded(app.status, ({ destinations }) => destinationsView(destinations && rows));
+}
+
+/** A route is green only if its endpoints are known to work. @param {any} route */
+function routeState({ isEnabled, endpointNames }) {
+  if (!isEnabled) return state("off", "Disabled");
+  const [trouble] = listTroubles(endpointNames);
+  if (trouble) return state(trouble.kind, `${trouble.name} ${trouble.text}`);
+  return state(app.status.data?.destinations ? "good" : "off", "Enabled");
+}
+
+/** @param {any} route */
+function conditionView({ name, condition }) {
+  if (name === FALLBACK) return h("span.quiet", "no other route matches");
+  return condition === "true" ? h("span.quiet", "all match") : h("code.wrap", visible(condition));
+}
+
+/** @param {import("../parts/state.js").Visit} visit @param {import("../parts/state.js").Resource} routing */
+function routesTab(visit, routing) {
+  const refresh = refresher(visit);
+  const row = (/** @type {any} */ it) => ({
+    key: it.name,
+    href: address("route", { id: it.name }),
+    cells: [
+      it.name,
+      routeState(it),
+      SOURCES[it.source] ?? it.source,
+      conditionView(it),
+      h("span.wrap", endpointLinks(routing.data, it.endpointNames)),
+    ],
+  });
+  return () => [
+    section(
+      "Routes",
+      button("Create route…", () => editRoute(null, refresh), {
+        style: "primary",
+        command: "ironhub route create NAME --endpoint events",
+      }),
+      recordList(
+        "Routes",
+        ["Route", "State", "Source", "Condition", "Sends to"],
+        [...routing.data.routes, routing.data.fallbackRoute].map(row),
+      ),
+    ),
+    section(
+      "Endpoints",
+      button("Create endpoint…", () => createEndpoint(refresh), { command: "ironhub endpoint list" }),
+      endpointsView(),
+      routing.data.endpoints.length === 1 &&
+        h("p.empty", "Create an endpoint to send messages to a webhook, to blobs, or to another event log."),
+    ),
+  ];
+}
+
+/** @param {import("../parts/state.js").Visit} visit @param {import("../parts/state.js").Resource} routing */
+function enrichmentsTab({ refresh }, routing) {
+  const row = (/** @type {any} */ data, /** @type {any} */ it) => ({
+    cells: [
+      h("code", it.key),
+      h("code.wrap", visible(it.value)),
+      h("span.wrap", endpointLinks(data, it.endpointNames)),
+      h(
+        "div.actions",
+        button("Edit…", () => editEnrichment(data, it, refresh), { style: "small", name: `Edit ${it.key}` }),
+        button("Delete…", () => deleteEnrichment(data, it, refresh), { style: "small", name: `Delete ${it.key}` }),
+      ),
+    ],
+  });
+  return () =>
+    section(
+      "Enrichments",
+      button("Create enrichment…", () => editEnrichment(routing.data, null, refresh), { style: "primary" }),
+      recordList(
+        "Enrichments",
+        ["Property", "Value", "Added for", "~Actions"],
+        routing.data.enrichments.map((it) => row(routing.data, it)),
+        "An enrichment adds a property to each message for an endpoint, such as the site from the twin of its device.",
+      ),
+    );
+}
+
+/** @param {import("../parts/state.js").Visit} _visit @param {import("../parts/state.js").Resource} routing */
+function testTab(_visit, routing) {
+  const view = testForm();
+  return () => view(routing.data.etag);
+}
+
+/** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
+export function route(visit) {
+  const { id = "" } = visit.params;
+  const routing = visit.poll(readRouting, 5);
+  const parent = address("routes");
+  const test = testForm();
+  const view = (/** @type {any} */ data) => {
+    const found = findNamed([...data.routes, data.fallbackRoute], id);
+    if (!found) return head(["The route ", h("span.mono", visible(id)), " does not exist."]);
+    const { name, source, endpointNames, isEnabled } = found;
+    return [
+      head(
+        [h("span.mono", name), isEnabled ? ` sends messages to ${endpointNames.join(" and ")}.` : " is disabled."],
+        routeState(found),
+        routeButtons(data, found, visit.refresh),
+      ),
+      routingProblemsView(endpointNames),
+      h(
+        "div.split",
+        section("Endpoints", null, endpointsView(endpointNames)),
+        section(
+          "Selected messages",
+          null,
+          facts("pairs", [
+            ["Source", SOURCES[source] ?? source],
+            ["Condition", conditionView(found)],
+          ]),
+        ),
+      ),
+      source === "DeviceMessages" && test(data.etag),
+    ];
+  };
+  return {
+    title: id,
+    parent,
+    command: () => command("route show", [id]),
+    view: () => [crumbs([["Routes", parent]], id), whenLoaded(routing, view)],
+  };
 }
 
 /** @param {any} routing @param {any} route @param {() => void} refresh */
-function routeRow(routing, route, refresh) {
-  const { name, source, condition, endpointNames, isEnabled } = route;
-  const remove = () =>
-    confirmDeletion({
-      kind: "route",
-      name,
-      text: `New messages no longer follow it. ${describeRest(routing, route)} Stored ones are still delivered.`,
-      command: command("route delete", [name]),
-      run: () => call("DELETE", path`/routing/routes/${name}`).then(refresh),
-    });
-  return {
-    key: name,
-    cells: [
-      h("code", name),
-      SOURCES[source],
-      h("code.wrap", visible(condition)),
-      endpointNames.join(", "),
-      isEnabled ? state("good", "Enabled") : state("off", "Disabled"),
-      h(
-        "div.actions",
-        button("Edit…", () => editRoute(routing, route, refresh), { style: "small", name: `Edit ${name}` }),
-        button("Delete…", remove, {
-          style: "small danger",
-          name: `Delete the route ${name}`,
-          command: command("route delete", [name]),
-        }),
-      ),
-    ],
-  };
-}
-
-/** @param {any} routing @param {() => void} refresh */
-function fallbackRow({ document, etag }, refresh) {
-  const { isEnabled } = document.fallbackRoute;
+function routeButtons(routing, route, refresh) {
+  const { name, isEnabled } = route;
   const verb = isEnabled ? "Disable" : "Enable";
-  const toggle = () =>
-    openForm({
-      title: `${verb} the fallback route`,
-      text: isEnabled
-        ? "Messages that match no other route are then acknowledged and dropped."
-        : "Messages that match no other route then go to the event log events.",
-      submit: verb,
-      isDangerous: isEnabled,
-      command: () => command("route create", ["$fallback"], { disabled: isEnabled }),
-      run: async () => {
-        await call("PUT", "/routing", {
-          body: { ...document, fallbackRoute: { ...document.fallbackRoute, isEnabled: !isEnabled } },
-          headers: ifMatch(etag),
-        });
-        refresh();
-        return `The fallback route is ${verb.toLowerCase()}d.`;
-      },
-    });
-  return {
-    key: "$fallback",
-    cells: [
-      h("code", "$fallback"),
-      SOURCES.DeviceMessages,
-      h("span.quiet", "no other route matches"),
-      "events",
-      isEnabled ? state("good", "Enabled") : state("off", "Disabled"),
-      button(`${verb}…`, toggle, { style: "small", name: `${verb} the fallback route` }),
-    ],
-  };
-}
-
-/** @param {any} routing @param {any} route null for a new one @param {() => void} refresh */
-function editRoute(routing, route, refresh) {
-  const ask = questioner();
-  openForm({
-    title: route ? `Edit the route ${route.name}` : "Create a route",
-    fields: [
-      { name: "name", label: "Name", required: true, value: route?.name, when: () => !route },
-      { name: "source", label: "Source", type: "select", options: SOURCES, value: route?.source },
-      {
-        name: "condition",
-        label: "Condition",
-        type: "lines",
-        value: route?.condition,
-        hint: "Such as level = 'high' AND $body.temperature > 30. A name without $body. is a property, not a part of the body. Without a condition, all messages match.",
-      },
-      {
-        name: "endpoints",
-        label: "Endpoints",
-        type: "checkboxes",
-        options: ["events", ...listEndpoints(routing).map(({ name }) => name)],
-        value: route?.endpointNames,
-      },
-      { name: "isEnabled", label: "Enabled", type: "checkbox", value: route?.isEnabled ?? true },
-    ],
-    submit: "Save",
-    command: ({ name, source, condition, endpoints, isEnabled }) =>
-      command("route create", [name || "NAME"], {
-        source: source !== "DeviceMessages" && source,
-        condition,
-        endpoint: endpoints,
-        disabled: !isEnabled,
-        replace: Boolean(route),
-      }),
-    run: async ({ name, endpoints, ...rest }) => {
-      if (!route && routing.document.routes.some((it) => it.name.toLowerCase() === name.toLowerCase()))
-        throw new Error(`The route ${name} exists already.`);
-      const selectsOthers =
-        route?.isEnabled && (!rest.isEnabled || rest.source !== route.source || rest.condition !== route.condition);
-      const removed = route?.isEnabled ? route.endpointNames.filter((endpoint) => !endpoints.includes(endpoint)) : [];
-      ask(
-        [
-          removed.length && `This route then sends nothing more to ${removed.join(" and ")}.`,
-          selectsOthers && `Messages may no longer follow this route. ${describeRest(routing, route)}`,
-        ]
-          .filter(Boolean)
-          .join(" "),
-      );
-      await call("PUT", path`/routing/routes/${name}`, {
-        body: { ...rest, name, endpointNames: endpoints },
-        headers: ifMatch(routing.etag),
-      }).finally(refresh);
-      return `The route ${name} is saved.`;
-    },
-  });
-}
-
-/** @param {string} figure @param {(destination: any) => boolean} isChosen @param {AbortSignal} signal */
-async function sumDestinations(figure, isChosen, signal) {
-  const { destinations } = await call("GET", "/status", { signal });
-  if (!destinations) throw new Error("A part of the hub does not answer.");
-  return destinations.filter(isChosen).reduce((sum, it) => sum + it[figure], 0);
-}
-
-/** @param {any} endpoint @param {() => void} refresh */
-function endpointRow({ name, type, url, containerName, containerUri }, refresh) {
-  const remove = () =>
-    confirmDeletion({
-      kind: "endpoint",
-      name,
-      byName: true,
-      command: command("endpoint delete", [name]),
-      text: "All messages in it are deleted for good.",
-      effect: async (signal) =>
-        type === "event log"
-          ? `This disconnects ${count(await sumDestinations("readers", (it) => it.name === name, signal), "receiver")}.`
-          : `It has ${count(await sumDestinations("waiting", (it) => it.name === name, signal), "waiting message")}.`,
-      run: () => call("DELETE", path`/routing/endpoints/${name}`).then(refresh),
-    });
-  return {
-    key: name,
-    cells: [
-      h("code", name),
-      type,
-      h("code.cut.wide", url ?? containerName ?? containerUri),
-      button("Delete…", remove, {
-        style: "small danger",
-        name: `Delete the endpoint ${name}`,
-        command: command("endpoint delete", [name]),
-      }),
-    ],
-  };
-}
-
-/** @param {any} routing @param {() => void} refresh */
-function createEndpoint(routing, refresh) {
-  const endpoints = listEndpoints(routing);
-  const logs = ["events", ...endpoints.filter(({ type }) => type !== "webhook").map(({ name }) => name)];
-  const isWebhook = ({ type }) => type === "webhook";
-  openForm({
-    title: "Create an endpoint",
-    fields: [
-      { name: "name", label: "Name", required: true },
-      {
-        name: "type",
-        label: "Type",
-        type: "select",
-        options: {
-          webhook: "Webhook",
-          "event-log": "Event log, for Event Hubs clients",
-          storage: "Blobs in the hub's storage",
-        },
-      },
-      {
-        name: "url",
-        label: "URL",
-        required: true,
-        hint: "An address on the hub's own machine or in a private network may need the option --outbound-allow.",
-        when: isWebhook,
-      },
-      {
-        name: "authorization",
-        label: "Authorization header",
-        type: "password",
-        hint: "Optional, such as Bearer TOKEN. It is never shown again.",
-        when: isWebhook,
-      },
-      {
-        name: "deadLetters",
-        label: "Undeliverable messages go to",
-        type: "select",
-        when: isWebhook,
-        options: { "": "nowhere; they are dropped", ...Object.fromEntries(logs.map((it) => [it, it])) },
-      },
-      {
-        name: "container",
-        label: "Container",
-        required: true,
-        hint: "Lower-case letters, digits and hyphens",
-        when: ({ type }) => type === "storage",
-      },
-    ],
-    submit: "Create",
-    command: ({ name, type, url, authorization, deadLetters, container }) =>
-      command(
-        `endpoint create ${type}`,
-        [name || "NAME"],
-        {
-          webhook: { url: url || "URL", header: authorization && "Authorization=VALUE", "dead-letters": deadLetters },
-          storage: { container: container || "NAME" },
-        }[type],
-      ),
-    run: async ({ name, type, url, authorization, deadLetters, container }) => {
-      if (endpoints.some((it) => it.name.toLowerCase() === name.toLowerCase()))
-        throw new Error(`The endpoint ${name} exists already.`);
-      const secret = `whsec_${btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))))}`;
-      const body = {
-        webhook: {
-          type,
-          url,
-          secret,
-          headers: authorization ? { Authorization: authorization } : undefined,
-          deadLetterEndpointName: deadLetters || undefined,
-        },
-        "event-log": { type: "eventHub" },
-        storage: { type: "storageContainer", containerName: container },
-      }[type];
-      await call("PUT", path`/routing/endpoints/${name}`, {
-        body: { name, ...body },
-        headers: ifMatch(routing.etag),
-      }).finally(refresh);
-      if (type !== "webhook") return `The endpoint ${name} is created. It needs a route.`;
-      return [
-        h(
-          "p",
-          "The webhook is created, and needs a route. Its server can check the signature of each request with this secret. It is shown only now.",
-        ),
-        snippet(secret, "the secret"),
-      ];
-    },
-  });
-}
-
-/** @param {() => void} refresh */
-function groupsView(refresh) {
-  const names = (app.status.data?.destinations ?? [])
-    .filter(({ name }) => name === "events")
-    .map(({ consumerGroup }) => consumerGroup);
-  const remove = (/** @type {string} */ name) =>
-    confirmDeletion({
-      kind: "consumer group",
-      name,
-      text: "No message is deleted.",
-      effect: async (signal) =>
-        `This disconnects ${count(await sumDestinations("readers", (it) => it.consumerGroup === name, signal), "receiver")}.`,
-      command: command("consumer-group delete", [name]),
-      run: () => call("DELETE", path`/consumerGroups/${name}`).then(refresh),
-    });
-  return table(
-    "Consumer groups",
-    ["Name", "~Actions"],
-    names.map((name) => ({
-      key: name,
-      cells: [
-        h("code", name),
-        name !== "$Default" &&
-          button("Delete…", () => remove(name), { style: "small danger", name: `Delete the consumer group ${name}` }),
-      ],
-    })),
-  );
-}
-
-/** @param {() => void} refresh */
-function createGroup(refresh) {
-  openForm({
-    title: "Create a consumer group",
-    text: "Each application that reads events needs its own.",
-    fields: [{ name: "name", label: "Name", required: true }],
-    submit: "Create",
-    command: ({ name }) => command("consumer-group create", [name || "NAME"]),
-    run: ({ name }) =>
-      call("PUT", path`/consumerGroups/${name}`)
-        .then(refresh)
-        .then(() => `The consumer group ${name} is created.`),
-  });
-}
-
-/** Returns the view of the form, which keeps the last result. */
-function testForm() {
-  const initial = { body: '{"temperature": 31}', properties: "level=high", twin: '{"tags": {}}' };
-  const values = { ...initial };
-  const systemProperties = { contentType: "application/json", contentEncoding: "utf-8" };
-  let result = null,
-    tested;
-  const explain = async () => {
-    const message = { body: values.body, appProperties: readProperties(values.properties), systemProperties };
-    const { routes } = await call("POST", "/routing/explain", {
-      body: { message, twin: readJson("The twin", values.twin) },
-    });
-    const names = [...new Set(routes.filter(({ matches }) => matches).flatMap(({ endpointNames }) => endpointNames))];
-    return [
-      h(
-        "p",
-        h(
-          "strong",
-          names.length ? `This message would go to ${names.join(" and ")}.` : "This message would be dropped.",
-        ),
-      ),
-      routesView(routes),
-    ];
-  };
-  const onsubmit = async (/** @type {Event} */ event) => {
-    event.preventDefault();
-    result = await explain().catch((error) => failure(error));
-    redraw();
-  };
-  const field = (/** @type {string} */ name, /** @type {string} */ label) =>
-    h(
-      "label.field",
-      label,
-      h(
-        "textarea.mono",
-        {
-          rows: 2,
-          spellcheck: "false",
-          oninput: (event) => ((values[name] = event.target.value), (result = null), redraw()),
-        },
-        initial[name],
-      ),
-    );
-  const describe = () =>
-    command("route test", [], {
-      body: values.body,
-      property: readLines(values.properties),
-      twin: values.twin,
-      system: Object.entries(systemProperties).map((pair) => pair.join("=")),
-    });
-  const view = () =>
-    section(
-      "Test a message",
-      h("span.quiet", "nothing is sent"),
-      h(
-        "form.inline",
-        { onsubmit, "data-command": describe() },
-        field("body", "Body, as JSON in UTF-8"),
-        field("properties", "Properties, one name=value in each line"),
-        field("twin", "Twin of the sender"),
-        h("button", { type: "submit" }, "Test"),
-      ),
-      h("div", { "aria-live": "polite" }, result),
-    );
-  // A result is valid only for the routes with which it was made.
-  return (/** @type {string} */ etag) => {
-    if (etag !== tested) [result, tested] = [null, etag];
-    return view();
-  };
+  if (name === FALLBACK)
+    return button(`${verb}…`, () => toggleFallback(route, refresh), { name: `${verb} the fallback route` });
+  return [
+    button("Edit…", () => editRoute(name, refresh), { name: `Edit ${name}` }),
+    button("Delete…", () => deleteRoute(routing, route), {
+      style: "danger",
+      name: `Delete the route ${name}`,
+      command: command("route delete", [name]),
+    }),
+  ];
 }

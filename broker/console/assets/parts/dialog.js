@@ -47,14 +47,16 @@ export function openDialog(name, view, style = "") {
  * @param {Field[]} [form.fields]
  * @param {string} form.submit
  * @param {boolean} [form.isDangerous]
+ * @param {(values: any, signal: AbortSignal) => Promise<any>} [form.test] tries the values without saving them, and returns a view
  * @param {(values: any) => string} form.command
  * @param {(values: any, work: {signal: AbortSignal, report: (text: string) => void}) => Promise<any>} form.run
  */
-export function openForm({ title, text, effect, fields = [], submit, isDangerous, command, run }) {
+export function openForm({ title, text, effect, fields = [], submit, isDangerous, test, command, run }) {
   const values = Object.fromEntries(fields.map((field) => [field.name, initialValue(field)]));
   let progress = "",
     error = null,
     result = null,
+    tested = null,
     counted = effect ? null : "";
   const dialog = openDialog(title, ({ draw, close, signal }) => {
     const report = (/** @type {string} */ text) => {
@@ -81,6 +83,16 @@ export function openForm({ title, text, effect, fields = [], submit, isDangerous
     if (result) return h("div.form", h("h2", title), result, h("footer", button("Close", close, { style: "primary" })));
     const change = (/** @type {string} */ name, /** @type {any} */ value) => {
       values[name] = value;
+      tested = null;
+      draw();
+    };
+    const runTest = async () => {
+      const pending = (tested = waiting("Testing…"));
+      error = null;
+      draw();
+      const outcome = await test(values, signal).catch(failure);
+      // The result is not valid for values that have changed in the meantime.
+      if (tested === pending) tested = outcome;
       draw();
     };
     // With nothing to fill in, Enter must not destroy anything by accident.
@@ -115,7 +127,8 @@ export function openForm({ title, text, effect, fields = [], submit, isDangerous
         .map((field) => fieldView(field, values[field.name], change)),
       error && (error.isQuestion ? h("p.question", { role: "alert" }, sentence(error.message)) : failure(error)),
       progress && waiting(progress),
-      h("footer", confirm, cancel),
+      test && h("div.tested", { "aria-live": "polite" }, tested),
+      h("footer", confirm, test && button("Test without saving", runTest), cancel),
       h("div.command", snippet(command(values), "the command")),
     );
   });

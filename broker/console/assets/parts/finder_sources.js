@@ -17,20 +17,23 @@ export const SOURCES = [
   {
     note: "endpoint",
     role: "viewer",
-    list: async () => [...new Set(listDestinations().map(({ name }) => name))],
-    result: (name) => ({ label: name, href: address("routes") }),
+    list: async () => [...new Map(listDestinations().map(({ name, type }) => [name, type]))],
+    result: ([id, type]) => ({ label: id, href: address(type === "eventLog" ? "event-log" : "endpoint", { id }) }),
   },
   {
     note: "consumer group",
     role: "viewer",
     list: async () => listDestinations().filter(({ consumerGroup }) => consumerGroup),
-    result: ({ name, consumerGroup }) => ({ label: `${name} / ${consumerGroup}`, href: address("routes") }),
+    result: ({ name, consumerGroup }) => ({
+      label: `${name} / ${consumerGroup}`,
+      href: address("event-log", { id: name, group: consumerGroup }),
+    }),
   },
   {
     note: "route",
     role: "owner",
     list: async (signal) => (await call("GET", "/routing", { signal })).routes,
-    result: ({ name }) => ({ label: name, href: address("routes") }),
+    result: ({ name }) => ({ label: name, href: address("route", { id: name }) }),
   },
   {
     note: "rollout",

@@ -20,6 +20,7 @@ export const GROUPS = {
 const TEXTS = {
   "events.retention_hours": ["Keep events for"],
   "events.retention_bytes": ["Keep events up to", "Unlimited"],
+  "events.max_lag_seconds": ["Warn when events stay unread for"],
   "query.indexed_tags": ["Tags for fast searches"],
   "twin.notify_at_reconnect": ["Send missed twin changes"],
   "mqtt.sas_grace_seconds": ["Grace period of MQTT tokens"],

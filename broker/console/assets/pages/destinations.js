@@ -1,0 +1,142 @@
+// Endpoints and consumer groups, as the overview and the pages about routing describe them.
+
+import { exchange } from "../parts/api.js";
+import { recordList, state } from "../parts/controls.js";
+import { ago, clock, count, duration, number, visible } from "../parts/format.js";
+import { h } from "../parts/render.js";
+import { address, app, now } from "../parts/state.js";
+
+export const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
+export const BUILT_IN = "events";
+/** The lists of endpoints in the routing document. */
+const LISTS = { eventHubs: "eventLog", webhooks: "webhook", storageContainers: "storage" };
+
+/** The routing document with its `etag`, and with all endpoints in one list. Only for owners. @param {AbortSignal} [signal] */
+export async function readRouting(signal) {
+  const { json, headers } = await exchange("GET", "/routing", { signal });
+  const own = Object.entries(LISTS).flatMap(([list, type]) => json.endpoints[list].map((it) => ({ ...it, type })));
+  return { ...json, endpoints: [{ name: BUILT_IN, type: "eventLog" }, ...own], etag: headers.get("etag") };
+}
+
+/** The hub ignores the letter case of these names. @param {string} one @param {string} [other] */
+export function isSame(one, other) {
+  return one.toLowerCase() === other?.toLowerCase();
+}
+
+/** @param {any[] | null} list @param {string} name */
+export function findNamed(list, name) {
+  return list?.find((it) => isSame(it.name, name));
+}
+
+/** The routes or enrichments that name an endpoint. @param {any[]} list @param {string} name */
+export function listUsers(list, name) {
+  return list.filter(({ endpointNames }) => endpointNames.some((used) => isSame(used, name)));
+}
+
+/** Returns a function that reloads the page and the status, which has the states. @param {import("../parts/state.js").Visit} visit */
+export function refresher(visit) {
+  return () => (visit.refresh(), app.status.refresh());
+}
+
+/** @param {{name: string, type: string, consumerGroup?: string}} destination */
+export function destinationAddress({ name, type, consumerGroup }) {
+  return address(type === "eventLog" ? "event-log" : "endpoint", { id: name, group: consumerGroup });
+}
+
+/** @param {any} routing @param {string[]} names */
+export function endpointLinks({ endpoints }, names) {
+  return names.map((name, index) => [
+    index > 0 && ", ",
+    h("a.link.mono", { href: destinationAddress(findNamed(endpoints, name)) }, name),
+  ]);
+}
+
+/** The routes and webhooks from which an endpoint gets messages. @param {any} routing @param {string} name */
+export function sourceLinks(routing, name) {
+  const routes = listUsers([...routing.routes, routing.fallbackRoute], name).map((it) =>
+    h(
+      "p",
+      "Route ",
+      h("a.link.mono", { href: address("route", { id: it.name }) }, it.name),
+      !it.isEnabled && ", disabled",
+    ),
+  );
+  const webhooks = routing.endpoints
+    .filter((it) => isSame(name, it.deadLetterEndpointName))
+    .map((it) => h("p", "Dead letters of ", endpointLinks(routing, [it.name])));
+  return routes.length || webhooks.length
+    ? [routes, webhooks]
+    : h("a.link", { href: address("routes") }, "No route yet");
+}
+
+/** "in 25 min (14:31)". @param {string} time */
+export function describeDeadline(time) {
+  const seconds = Math.round((Date.parse(time) - now()) / 1000);
+  return seconds < 1 ? "now" : `in ${duration(seconds)}${seconds < 90 ? "" : ` (${clock(time)})`}`;
+}
+
+/** @param {any} destination a row of the status @returns {{kind: "bad" | "warn", text: string} | undefined} */
+export function findTrouble({ health, isBehind }) {
+  if (health?.isPaused) return { kind: "warn", text: "is paused" };
+  if (health?.healthStatus === "unhealthy") return { kind: "bad", text: "is failing" };
+  return isBehind ? { kind: "warn", text: "has unread events" } : undefined;
+}
+
+/** One row of the status for each endpoint. An event log has that of its slowest consumer group. @returns {any[]} */
+export function listEndpointStates() {
+  const slowestFirst = (a, b) =>
+    b.isBehind - a.isBehind || b.waiting - a.waiting || b.readers - a.readers || b.partitions - a.partitions;
+  const byName = Map.groupBy(app.status.data?.destinations ?? [], (/** @type {any} */ it) => it.name);
+  return [...byName.values()].map((rows) => ({ ...rows.sort(slowestFirst)[0], consumerGroup: null }));
+}
+
+/** The endpoints that need attention, the failing ones first. @param {string[]} [names] by default all */
+export function listTroubles(names) {
+  return listEndpointStates()
+    .filter((it) => findTrouble(it) && (names?.some((name) => isSame(name, it.name)) ?? true))
+    .map((it) => ({ ...it, ...findTrouble(it) }))
+    .sort((a, b) => Number(b.kind === "bad") - Number(a.kind === "bad") || a.isBehind - b.isBehind);
+}
+
+/** @param {any} destination */
+function isUsed({ health, partitions, waiting }) {
+  return Boolean(health || partitions || waiting);
+}
+
+/** @param {any[] | null} destinations rows of the status */
+export function destinationsView(destinations) {
+  if (!destinations) return h("p.empty", "A part of the hub does not answer, so the delays are unknown.");
+  // Each consumer group exists in each event log, but reads few of them.
+  const shown = [...Map.groupBy(destinations, (it) => it.name).values()].flatMap((rows) =>
+    rows.some(isUsed) ? rows.filter(isUsed) : [{ ...rows[0], consumerGroup: null }],
+  );
+  return recordList(
+    "Destinations",
+    ["Destination", "State", "Type", ">Waiting", ">Behind"],
+    shown.map((it) => ({
+      key: `${it.name} ${it.consumerGroup}`,
+      href: destinationAddress(it),
+      cells: [
+        [it.name, it.consumerGroup && ` / ${it.consumerGroup}`],
+        it.health ? deliveryState(it.health) : readingState(it),
+        h("span.quiet", TYPES[it.type]),
+        isUsed(it) && number(it.waiting),
+        isUsed(it) && duration(it.delaySeconds),
+      ],
+    })),
+  );
+}
+
+/** @param {any} health */
+function deliveryState({ isPaused, healthStatus, lastKnownError, delivered, backlog }) {
+  if (isPaused) return state("warn", "Paused");
+  if (healthStatus === "unhealthy") return state("bad", h("span.wrap", `Failing: ${visible(lastKnownError)}`));
+  return delivered || backlog ? state("good", "Delivering") : state("off", "Nothing to deliver yet");
+}
+
+/** @param {{readers: number, isBehind: boolean, lastActiveTime: string}} group */
+export function readingState({ readers, isBehind, lastActiveTime }) {
+  if (readers)
+    return state(isBehind ? "warn" : "good", `${isBehind ? "Behind" : "Reading"}, ${count(readers, "receiver")}`);
+  return state(isBehind ? "warn" : "off", lastActiveTime ? `Stopped, last read ${ago(lastActiveTime)}` : "No receiver");
+}

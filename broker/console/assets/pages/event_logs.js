@@ -1,0 +1,134 @@
+// Do the back ends read their events? The event logs, and the lag of their consumer groups.
+
+import { call, path } from "../parts/api.js";
+import { button, head, recordList, section, state, whenLoaded } from "../parts/controls.js";
+import { openForm } from "../parts/dialog.js";
+import { bytes, capital, command, count, duration, number, word } from "../parts/format.js";
+import { h } from "../parts/render.js";
+import { address, hasRole } from "../parts/state.js";
+import { describeDeadline, readingState, refresher } from "./destinations.js";
+import { createEndpoint } from "./endpoint_forms.js";
+
+/** Each group also gets the name of its `log`. @param {AbortSignal} signal */
+export async function readLogs(signal) {
+  const list = await call("GET", "/eventLogs", { signal });
+  for (const log of list.logs) for (const group of log.groups) group.log = log.name;
+  return list;
+}
+
+/** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
+export function eventLogs(visit) {
+  const list = visit.poll(readLogs, 3);
+  const refresh = refresher(visit);
+  const view = ({ logs, retentionSeconds }) => {
+    const used = logs.flatMap(({ groups }) => groups).filter((it) => it.state !== "unused");
+    // Each group exists in each log. One that reads none is listed with the built-in log.
+    const unused = logs[0].groups.filter(({ name }) => !used.some((it) => it.name === name));
+    return [
+      head(describeGroups(used), [
+        `Back ends read these logs with an Event Hubs client. Events expire after ${duration(retentionSeconds)}, read or not. `,
+        hasRole("owner") && h("a.link", { href: address("settings", { q: "events." }) }, "Change the limits"),
+      ]),
+      section(
+        "Event logs",
+        button("Create event log…", () => createEndpoint(refresh, "event-log"), {
+          role: "owner",
+          command: "ironhub endpoint create event-log NAME",
+        }),
+        recordList("Event logs", ["Event log", "State", ">Events", ">Size"], logs.map(logRow)),
+        logs.map(missingPartitionsView),
+      ),
+      groupsView([...used, ...unused], refresh),
+    ];
+  };
+  return {
+    title: "Event logs",
+    command: () => "ironhub consumer-group lag",
+    keys: [["j k", "move"]],
+    view: () => whenLoaded(list, view),
+  };
+}
+
+/** @param {any[]} groups */
+export function describeGroups(groups) {
+  const [worst, ...rest] = groups.filter((it) => it.behindSince).sort((a, b) => b.lagSeconds - a.lagSeconds);
+  if (worst)
+    return [
+      describeGroup(worst),
+      rest.length > 0 && ` ${capital(word(rest.length))} more ${rest.length > 1 ? "groups are" : "group is"} behind.`,
+    ];
+  return groups.some((it) => it.receivers) ? "No consumer group is behind." : "No back end is reading now.";
+}
+
+/** @param {any} group */
+export function describeGroup({ name, log, state: current, behindSince, lagSeconds }) {
+  if (current === "neverRead") return ["Nobody has read ", h("span.mono", log), " yet."];
+  const reading = behindSince ? `is ${duration(lagSeconds)} behind in` : "keeps up with";
+  const text = { unused: "does not read", stopped: "has stopped reading", reading }[current];
+  return [h("span.mono", name), ` ${text} `, h("span.mono", log), "."];
+}
+
+/** @param {any} log */
+function logRow({ name, events, bytes: size, groups }) {
+  const behind = groups.filter((it) => it.behindSince).length;
+  const reading = groups.filter((it) => it.receivers).length;
+  const calm = reading ? state("good", `Read by ${count(reading, "group")}`) : state("off", "No receiver");
+  return {
+    key: name,
+    href: address("event-log", { id: name }),
+    cells: [name, behind ? state("warn", `${count(behind, "group")} behind`) : calm, number(events), bytes(size)],
+  };
+}
+
+/** @param {any} log */
+export function missingPartitionsView({ name, missingPartitions: missing }) {
+  return (
+    missing.length > 0 &&
+    h("p.empty", `The figures of ${name} lack ${count(missing.length, "partition")} that did not answer.`)
+  );
+}
+
+/** @param {any} group */
+export function groupState({ receivers, behindSince, lastActiveTime }) {
+  return readingState({ readers: receivers, isBehind: Boolean(behindSince), lastActiveTime });
+}
+
+/** @param {any[]} groups @param {() => void} refresh */
+export function groupsView(groups, refresh) {
+  const row = (/** @type {any} */ it) => ({
+    key: `${it.log} ${it.name}`,
+    href: address("event-log", { id: it.log, group: it.name }),
+    cells: [
+      `${it.log} / ${it.name}`,
+      groupState(it),
+      it.state !== "unused" && number(it.lagEvents),
+      it.state !== "unused" && duration(it.lagSeconds),
+      it.expiredEvents
+        ? h("span.bad-text", `${number(it.expiredEvents)} expired unread`)
+        : it.expiryTime && describeDeadline(it.expiryTime),
+    ],
+  });
+  return section(
+    "Consumer groups",
+    button("Create consumer group…", () => createGroup(refresh), {
+      role: "owner",
+      command: "ironhub consumer-group create NAME",
+    }),
+    recordList("Consumer groups", ["Consumer group", "State", ">Unread", ">Behind", ">First expiry"], groups.map(row)),
+  );
+}
+
+/** @param {() => void} refresh */
+function createGroup(refresh) {
+  openForm({
+    title: "Create a consumer group",
+    text: "Each application that reads events needs its own.",
+    fields: [{ name: "name", label: "Name", required: true }],
+    submit: "Create",
+    command: ({ name }) => command("consumer-group create", [name || "NAME"]),
+    run: ({ name }) =>
+      call("PUT", path`/consumerGroups/${name}`)
+        .then(refresh)
+        .then(() => `The consumer group ${name} is created.`),
+  });
+}
