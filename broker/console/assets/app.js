@@ -10,7 +10,7 @@ import { endpoint } from "./pages/endpoint.js";
 import { enrollment, enrollmentGroup } from "./pages/enrollment.js";
 import { eventLog } from "./pages/event_log.js";
 import { eventLogs } from "./pages/event_logs.js";
-import { jobs } from "./pages/jobs.js";
+import { job, jobs } from "./pages/jobs.js";
 import { message } from "./pages/message.js";
 import { messages } from "./pages/messages.js";
 import { outage } from "./pages/outage.js";
@@ -40,7 +40,8 @@ const PAGES = [
   { path: "routes", open: routes, label: "Routes", key: "r" },
   { path: "route", open: route, section: "routes", role: "owner" },
   { path: "endpoint", open: endpoint, section: "routes" },
-  { path: "jobs", open: jobs, label: "Rollouts and jobs", key: "j", role: "operator" },
+  { path: "jobs", open: jobs, label: "Jobs", key: "j", role: "operator" },
+  { path: "job", open: job, section: "jobs", role: "operator" },
   { path: "provisioning", open: provisioning, label: "Provisioning", key: "p", role: "operator" },
   { path: "enrollment-group", open: enrollmentGroup, section: "provisioning", role: "operator" },
   { path: "enrollment", open: enrollment, section: "provisioning", role: "operator" },

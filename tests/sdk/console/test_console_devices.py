@@ -209,7 +209,10 @@ def test_devices_are_found_and_changed_together(hub, owner):
     owner.click("Select all 45")
     owner.click("Disable…")
     owner.submit("Disable 45 devices")
+    owner.sees("45 of 45 devices succeeded", "h1")
     assert hub.registry.request("GET", "/statistics/devices").json["disabledDeviceCount"] == 45
+    owner.click("Show the devices", "link")
+    owner.click("Select this page", "checkbox")
     owner.click("Update twins…")
     owner.fill("Desired properties", '{"interval": 5}')
     owner.submit("Start job")

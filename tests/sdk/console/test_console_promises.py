@@ -274,7 +274,7 @@ def test_canceled_job_leaves_finished_devices_as_they_are(hub, owner):
             "cloudToDeviceMethod": {"methodName": "m", "connectTimeoutInSeconds": 300},
         }
         assert hub.registry.request("PUT", "/jobs/v2/half", job).status == 200
-        owner.open("jobs?job=half")
+        owner.open("job?id=half")
         owner.sees("1 of 2 devices succeeded", "h1")
     owner.click("Cancel job…")
     owner.submit("Cancel job")

@@ -1,97 +1,72 @@
-// Actions on many devices. Twin updates and methods become jobs, which the hub runs. The page itself does the others.
+// Actions on the selected devices. For more than one device, they become jobs, which the hub runs.
 
-import { call, path, runQuery } from "../parts/api.js";
-import { button, state } from "../parts/controls.js";
+import { call, path } from "../parts/api.js";
+import { button } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { command, count, number, visible } from "../parts/format.js";
-import { h } from "../parts/render.js";
+import { capital, command, count } from "../parts/format.js";
 import { oneOf } from "../parts/search.js";
-import { describeAllChildren } from "./device_forms.js";
-import { createJob } from "./job_forms.js";
+import { address, go } from "../parts/state.js";
+import { describeChildren } from "./device_forms.js";
+import { KINDS, createJob } from "./job_forms.js";
 
-/** Browsers open six connections to a host, and the page needs some for itself. */
-const REQUESTS_MAX = 4;
-const FAILURES_SHOWN = 10;
+/** No job disconnects devices, so each one takes a request. */
+const DISCONNECTS_MAX = 50;
 
-const ACTIONS = {
-  disconnect: {
-    verb: "Disconnect",
-    done: "disconnected",
-    words: "connection disconnect",
-    text: "Devices can connect again at once.",
-  },
-  disable: {
-    verb: "Disable",
-    done: "disabled",
-    words: "device disable",
-    text: "A disabled device and its modules lose their connections, and the hub refuses them until it is enabled.",
-  },
-  enable: { verb: "Enable", done: "enabled", words: "device enable", text: "An enabled device can connect again." },
-};
-
-/** @typedef {{ids?: string[], condition?: string, count: number}} Target */
-
-/** @param {Target} target @param {() => void} onDone */
-export function bulkButtons(target, onDone) {
-  const job = { condition: target.condition ?? oneOf(target.ids), count: target.count };
+/** @param {{ids?: string[], condition?: string, count: number}} target @param {() => void} onDone */
+export function bulkButtons({ ids, condition = oneOf(ids), count: total }, onDone) {
+  const start = (/** @type {string} */ kind) => () =>
+    ids?.length === 1 && ["disable", "enable"].includes(kind)
+      ? changeStatus(kind, ids[0], onDone)
+      : createJob(kind, { condition, count: total });
+  const reason =
+    ids?.length <= DISCONNECTS_MAX
+      ? null
+      : `Tick up to ${DISCONNECTS_MAX} devices to disconnect them. To cut off more, disable them.`;
   return [
-    button("Update twins…", () => createJob("twin", job)),
-    button("Call method…", () => createJob("method", job)),
-    Object.entries(ACTIONS).map(([name, { verb }]) =>
-      button(`${verb}…`, () => act(name, target, onDone), { style: name === "disable" ? "danger" : "" }),
-    ),
+    button("Roll out…", () => go(address("rollouts", { new: condition }))),
+    button("Update twins…", start("twin")),
+    button("Call method…", start("method")),
+    button("Disconnect…", () => disconnect(ids, onDone), { reason }),
+    button("Disable…", start("disable")),
+    button("Enable…", start("enable")),
+    button("Delete…", start("delete"), { role: "owner", style: "danger" }),
   ];
 }
 
-/** @param {string} name one of `ACTIONS` @param {Target} target @param {() => void} onDone */
-export function act(name, target, onDone) {
-  const { verb, done, words, text } = ACTIONS[name];
-  const { ids, condition } = target;
-  const query = `SELECT deviceId FROM devices${condition === "*" ? "" : ` WHERE ${condition}`}`;
-  const subject = ids?.length === 1 ? ids[0] : count(target.count, "device");
+/** @param {string} kind disable or enable @param {string} id @param {() => void} onDone */
+export function changeStatus(kind, id, onDone) {
+  const { text, fields, cutsOff } = KINDS[kind];
   openForm({
-    title: `${verb} ${subject}`,
-    text: target.count > 1000 ? `${text} Keep this page open until all are done.` : text,
-    effect: name === "disable" ? (signal) => describeAllChildren(condition ?? oneOf(ids), signal) : undefined,
-    fields:
-      name === "disable" ? [{ name: "reason", label: "Reason", hint: "Optional. It is shown with each device." }] : [],
-    submit: `${verb} ${count(target.count, "device")}`,
-    isDangerous: name !== "enable",
-    command: ({ reason }) =>
-      ids && (ids.length === 1 || name !== "disconnect")
-        ? command(words, ids, { reason })
-        : `${command("query", [ids ? `SELECT deviceId FROM devices WHERE ${oneOf(ids)}` : query])} | xargs -d '\\n' -n 1 ${command(words, [], { reason })} --`,
-    run: async ({ reason }, { signal, report }) => {
-      const failures = [];
-      let finished = 0;
-      const work = async (/** @type {string[]} */ queue) => {
-        for (let id; (id = queue.pop()); ) {
-          await call("POST", path`/devices/${id}/${name}`, { query: { reason }, signal }).catch((error) => {
-            // Otherwise a million requests would fail one after the other.
-            if (signal.aborted || error.isOutage || error.status === 401) {
-              queue.length = 0;
-              throw new Error(`Stopped after ${count(finished, "device")}: ${error.message}`);
-            }
-            failures.push(`${id}: ${error.message}`);
-          });
-          report(`${number(++finished)} of ${number(target.count)}`);
-        }
-      };
-      let next = null;
-      do {
-        const page = ids
-          ? { rows: ids.map((deviceId) => ({ deviceId })), next: null }
-          : await runQuery(query, { next, signal });
-        const queue = page.rows.map(({ deviceId }) => deviceId);
-        await Promise.all(Array.from({ length: REQUESTS_MAX }, () => work(queue))).finally(onDone);
-        next = page.next;
-      } while (next);
-      const summary = `${count(finished - failures.length, "device")} ${done}.`;
-      if (!failures.length) return summary;
-      return [
-        h("p", `${summary} ${number(failures.length)} failed:`),
-        failures.slice(0, FAILURES_SHOWN).map((it) => h("p", state("bad", visible(it)))),
-      ];
+    title: `${capital(kind)} ${id}`,
+    text,
+    effect: cutsOff && ((signal) => describeChildren(id, signal)),
+    fields,
+    submit: `${capital(kind)} 1 device`,
+    isDangerous: cutsOff,
+    command: ({ reason }) => command(`device ${kind}`, [id], { reason }),
+    run: async ({ reason }) => {
+      await call("POST", path`/devices/${id}/${kind}`, { query: { reason } });
+      onDone();
+      return `1 device ${kind}d.`;
+    },
+  });
+}
+
+/** @param {string[]} ids @param {() => void} onDone */
+export function disconnect(ids, onDone) {
+  const devices = count(ids.length, "device");
+  openForm({
+    title: `Disconnect ${ids.length === 1 ? ids[0] : devices}`,
+    text: "Devices can connect again at once.",
+    submit: `Disconnect ${devices}`,
+    isDangerous: true,
+    command: () =>
+      ids.length === 1
+        ? command("connection disconnect", ids)
+        : `${command("query", [`SELECT deviceId FROM devices WHERE ${oneOf(ids)}`])} | xargs -d '\\n' -n 1 ironhub connection disconnect --`,
+    run: async (_values, { signal }) => {
+      await Promise.all(ids.map((id) => call("POST", path`/devices/${id}/disconnect`, { signal }))).finally(onDone);
+      return `${devices} disconnected.`;
     },
   });
 }

@@ -1,6 +1,6 @@
 // One device: its activity, twin, methods and queue.
 
-import { call, exchange, path } from "../parts/api.js";
+import { call, exchange, path, runQuery } from "../parts/api.js";
 import {
   button,
   facts,
@@ -14,6 +14,7 @@ import {
   waiting,
   whenLoaded,
 } from "../parts/controls.js";
+import { connectionState, troubleState } from "../parts/device_state.js";
 import { readJson } from "../parts/dialog.js";
 import {
   ago,
@@ -29,9 +30,11 @@ import {
   visible,
 } from "../parts/format.js";
 import { h } from "../parts/render.js";
+import { oneOf } from "../parts/search.js";
 import { address, hasRole, now, redraw } from "../parts/state.js";
 import { compareProperties, leaves } from "../parts/twin.js";
-import { act } from "./bulk.js";
+import { changeStatus, disconnect } from "./bulk.js";
+import { deviceChart } from "./device_chart.js";
 import {
   createModule,
   deleteDevice,
@@ -43,7 +46,6 @@ import {
   showConnectionString,
   twinPath,
 } from "./device_forms.js";
-import { connectionState } from "./devices.js";
 import { Stream } from "./stream.js";
 
 const PROTOCOLS = {
@@ -82,9 +84,12 @@ export function device(visit) {
     if (!hasRole("operator")) return { modules };
     const twin = visit.poll(get(twinPath(id, module)), 5);
     const queue = visit.poll(get(path`/devices/${id}/commands`), 5);
+    const trouble = visit.poll((signal) => runQuery(`SELECT trouble FROM devices WHERE ${oneOf([id])}`, { signal }), 3);
+    const chart = deviceChart(visit, id);
     const onEntry = (/** @type {string} */ kind) =>
-      ({ reported: twin, desired: twin, command: queue, settlement: queue })[kind]?.refresh();
-    return { modules, twin, queue, stream: new Stream(visit, id, log, onEntry), method: methodForm(id, module) };
+      ({ telemetry: chart, reported: twin, desired: twin, command: queue, settlement: queue })[kind]?.refresh();
+    const stream = new Stream(visit, id, log, onEntry);
+    return { modules, twin, queue, trouble, chart, stream, method: methodForm(id, module) };
   };
   const refresh = () => identity.refresh();
   const edit = () => parts?.twin?.data && editTwin(parts.twin.data, () => parts.twin.refresh());
@@ -92,7 +97,7 @@ export function device(visit) {
   const deviceView = (/** @type {any} */ device) => {
     parts ??= openParts();
     const { connection, status } = device;
-    const target = { ids: [id], count: 1 };
+    const trouble = parts.trouble?.data?.rows[0]?.trouble ?? device.trouble;
     const toggle = status === "disabled" ? "enable" : "disable";
     const tags = [...leaves(parts.twin?.data?.tags)]
       .slice(0, 6)
@@ -100,7 +105,11 @@ export function device(visit) {
     return [
       head(
         h("span.mono", id),
-        presenceView(device),
+        h(
+          "span.presence",
+          presenceView(device),
+          trouble && status !== "disabled" && troubleState(trouble, `, since ${clock(trouble.since)}`),
+        ),
         button("Connection string", () => showConnectionString(id, module), {
           role: "owner",
           command: command("device show", [id], { "print-connection-string": true }),
@@ -111,11 +120,11 @@ export function device(visit) {
             command: command("device renew-key", [id], { key: "both" }),
           }),
         connection &&
-          button("Disconnect…", () => act("disconnect", target, refresh), {
+          button("Disconnect…", () => disconnect([id], refresh), {
             role: "operator",
             command: command("connection disconnect", [id]),
           }),
-        button(`${capital(toggle)}…`, () => act(toggle, target, refresh), {
+        button(`${capital(toggle)}…`, () => changeStatus(toggle, id, refresh), {
           role: "operator",
           command: command(`device ${toggle}`, [id]),
         }),
@@ -125,7 +134,7 @@ export function device(visit) {
           command: command("device delete", [id]),
         }),
       ),
-      !connection && problemView(log.data),
+      (!connection || trouble) && problemView(log.data, trouble),
       facts("facts", [
         ...tags,
         ["Address", connection?.address],
@@ -134,6 +143,7 @@ export function device(visit) {
         ["Model", parts.twin?.data?.modelId && visible(parts.twin.data.modelId)],
         ["Runs", device.capabilities?.iotEdge && "IoT Edge"],
       ]),
+      parts.chart?.view(),
       h(
         "div.device",
         parts.stream
@@ -182,9 +192,9 @@ function presenceView(device) {
   return state("off", Date.parse(changed) > 0 ? `Offline since ${clock(changed)}` : "It has never been connected");
 }
 
-/** Why the device is not connected, if the hub knows. @param {any} log */
-function problemView(log) {
-  const last = log?.entries.findLast(({ moduleId }) => moduleId === null);
+/** Why the device fails or is not connected, if the hub knows. @param {any} log @param {any} trouble */
+function problemView(log, trouble) {
+  const last = log?.entries.findLast((it) => it.moduleId === null && (it.problem || !trouble));
   const entry = last?.problem ? last : log?.unidentified.at(-1);
   return (
     entry &&

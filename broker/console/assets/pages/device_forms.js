@@ -21,19 +21,18 @@ export function twinPath(id, module) {
 }
 
 /** @param {any} identity a device or module with its keys */
-function connectionString({ deviceId, moduleId, authentication }) {
+function connectionString({ deviceId, moduleId, authentication }, key = "primaryKey") {
   // The SDKs for C, Java and .NET refuse a host name without a dot.
   const host = app.access.hostname.toLowerCase() === "localhost" ? "127.0.0.1" : app.access.hostname;
-  const secret =
-    authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey.primaryKey}` : "x509=true";
+  const secret = authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey[key]}` : "x509=true";
   return `HostName=${host};DeviceId=${deviceId};${moduleId ? `ModuleId=${moduleId};` : ""}${secret}`;
 }
 
-/** @param {any} identity */
-function credentialsView(identity) {
+/** @param {any} identity @param {string} [key] */
+function credentialsView(identity, key) {
   return [
     h("p", "Give this connection string to the program of the device. Everybody who has it can act as the device."),
-    snippet(connectionString(identity), "the connection string"),
+    snippet(connectionString(identity, key), "the connection string"),
   ];
 }
 
@@ -119,24 +118,34 @@ export async function describeAllChildren(condition, signal) {
     : "";
 }
 
-/** Replaces both keys, as after a theft. @param {string} id */
+/** Replaces both keys, as after a theft, or one, so that the device can use the other meanwhile. @param {string} id */
 export function renewKeys(id) {
   const createKey = () => btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))));
   openForm({
     title: `Renew the keys of ${id}`,
-    text: "Both keys stop working, and connections with them end. Modules keep their own keys.",
+    text: "A renewed key stops working, and connections with it end. Modules keep their own keys.",
     effect: (signal) => describeChildren(id, signal),
+    fields: [
+      {
+        name: "key",
+        label: "Keys to renew",
+        type: "select",
+        options: { both: "Both keys", primary: "Only the primary key", secondary: "Only the secondary key" },
+        hint: "If you renew only one, a device that uses the other stays connected, and so do those behind it.",
+      },
+    ],
     submit: "Renew",
     isDangerous: true,
-    command: () => command("device renew-key", [id], { key: "both" }),
-    run: async () => {
+    command: ({ key }) => command("device renew-key", [id], { key }),
+    run: async ({ key }) => {
       const url = path`/devices/${id}`;
-      const device = await call("GET", url);
-      const body = {
-        ...device,
-        authentication: { type: "sas", symmetricKey: { primaryKey: createKey(), secondaryKey: createKey() } },
-      };
-      return credentialsView(await call("PUT", url, { body, query: { keys: true }, headers: ifMatch(device.etag) }));
+      const names = key === "both" ? ["primaryKey", "secondaryKey"] : [`${key}Key`];
+      const device = await call("GET", url, { query: { keys: key !== "both" } });
+      const symmetricKey = { ...device.authentication.symmetricKey };
+      for (const name of names) symmetricKey[name] = createKey();
+      const body = { ...device, authentication: { type: "sas", symmetricKey } };
+      const renewed = await call("PUT", url, { body, query: { keys: true }, headers: ifMatch(device.etag) });
+      return credentialsView(renewed, names[0]);
     },
   });
 }

@@ -1,16 +1,33 @@
 // Which devices have this problem?
 
-import { call, runQuery } from "../parts/api.js";
-import { button, deviceLink, facts, failure, head, state, table, waiting } from "../parts/controls.js";
-import { ago, clock, colored, command, count, number, visible } from "../parts/format.js";
+import { button, facts, failure, head, tabContent, table, tabs, waiting } from "../parts/controls.js";
+import { clock, count, number, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { EXAMPLES, findPaths, isDeviceId, oneOf, parseSearch, readQuery } from "../parts/search.js";
-import { address, app, hasRole, now, redraw } from "../parts/state.js";
-import { compareProperties, leaves, valueAt } from "../parts/twin.js";
+import { EXAMPLES, isDeviceId, isOtherQuery, parseSearch, readQuery } from "../parts/search.js";
+import { address, app, hasRole, redraw } from "../parts/state.js";
 import { bulkButtons } from "./bulk.js";
+import { chooseColumns, exportDevices, headingView, listColumns, listCommand } from "./device_columns.js";
 import { createDevice } from "./device_forms.js";
+import { openQuery } from "./device_query.js";
+import { Results } from "./device_results.js";
+import { openSenders } from "./senders.js";
+import { countTroubles, openTroubles, pollTroubles } from "./troubles.js";
 
-const PAGE_ROWS = 50;
+const TABS = {
+  list: { label: "List", open: openList },
+  troubles: { label: "Troubles", open: openTroubles },
+  senders: { label: "Senders", open: openSenders },
+  query: { label: "Query", open: openQuery, role: "operator" },
+};
+/** Each button writes its word into the search box, which teaches the words. */
+const FILTERS = {
+  "is:connected": "Connected",
+  "is:offline": "Offline",
+  "is:refused": "Refused",
+  "is:failing": "Failing",
+  "silent:1d": "Silent for a day",
+  "is:disabled": "Disabled",
+};
 /** Up to this many devices, reading all of them is quick enough to search while people type. */
 const SMALL_HUB = 20_000;
 /** Devices that a query reads in a second (docs/reference/measurements.md). */
@@ -20,6 +37,52 @@ const GROUPS_MAX = 6;
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function devices(visit) {
+  // Each tab sets its own command.
+  const shared = { troubles: pollTroubles(visit), command: () => "ironhub device list" };
+  const content = tabContent(visit, TABS, shared);
+  const toggle = () =>
+    /** @type {HTMLElement} */ (document.activeElement.closest("tr")?.querySelector("input"))?.click();
+  return {
+    title: "Devices",
+    command: () => shared.command(),
+    keys: [
+      ["s", "search", () => document.getElementById("search")?.focus()],
+      ["j k", "move"],
+      ["x", "select", toggle],
+      ["n", "new device", () => hasRole("owner") && createDevice()],
+    ],
+    view: () => [
+      head(
+        describe(app.status.data, shared.troubles.data),
+        null,
+        button("Create device…", createDevice, {
+          role: "owner",
+          style: "primary",
+          command: "ironhub device create ID",
+        }),
+      ),
+      tabs(visit, TABS, { counts: { troubles: countTroubles(shared.troubles.data) } }),
+      content(),
+    ],
+  };
+}
+
+/** @param {any} status @param {any} troubles */
+function describe(status, troubles) {
+  const total = status?.devices?.total;
+  if (!total) return total === 0 ? "No device is registered." : "Devices";
+  const verb = (/** @type {number} */ amount) => (amount === 1 ? "is" : "are");
+  const connected = troubles?.connected ?? status.figures.connected;
+  const problems = ["refused", "failing"].flatMap((kind) => {
+    const amount = countTroubles(troubles, kind);
+    return amount ? [`${number(amount)} ${verb(amount)} ${kind}`] : [];
+  });
+  const first = `${number(connected)} of ${count(total, "device")} ${verb(connected)} connected.`;
+  return problems.length ? `${first} ${problems.join(", and ")}.` : first;
+}
+
+/** @param {import("../parts/state.js").Visit} visit @param {any} shared */
+function openList(visit, shared) {
   const initial = visit.params.q ?? "";
   const selected = new Set();
   let text = initial,
@@ -33,13 +96,25 @@ export function devices(visit) {
 
   const search = () => {
     clearTimeout(timer);
+    if (hasRole("operator") && isOtherQuery(text))
+      return visit.setParams({ tab: "query", query: text.trim(), q: null });
     visit.setParams({ q: text.trim() });
     selected.clear();
     isAllSelected = false;
     results?.stop();
     results = new Results(visit, text.trim(), indexedTags());
   };
+  const searchFor = (/** @type {string} */ words) => {
+    text = /** @type {HTMLInputElement} */ (document.getElementById("search")).value = words;
+    search();
+  };
+  const sortBy = (/** @type {string} */ sort) => {
+    visit.setParams({ sort });
+    results.reorder(sort);
+  };
+  const countResults = () => results.count ?? (results.text === "" ? total() : undefined);
   const isCheap = () => {
+    if (visit.params.sort && total() > SMALL_HUB) return false;
     try {
       const { prefix, index } = parseSearch(text, indexedTags());
       // Half of a condition is no error.
@@ -65,9 +140,11 @@ export function devices(visit) {
     const isPending = text.trim() !== results.text && !isCheap();
     const cost =
       total() > SMALL_HUB ? `reads all ${number(total())} devices, about ${Math.ceil(total() / SCAN_RATE)} s` : "";
-    const found = results.count ?? (results.text === "" ? total() : null);
+    const found = countResults();
     const onsubmit = (/** @type {Event} */ event) => (event.preventDefault(), search());
-    const placeholder = hasRole("operator") ? "An id, site:lyon, firmware<4.3, is:offline" : "The start of an id";
+    const placeholder = hasRole("operator")
+      ? "An id, site:lyon, firmware<4.3, silent:2h, or a query"
+      : "The start of an id";
     return h(
       "form.search",
       { role: "search", onsubmit },
@@ -107,28 +184,20 @@ export function devices(visit) {
         onchange: (event) => select(some, event.target.checked),
       });
     const mayAct = hasRole("operator");
-    const columns = [
+    const columns = listColumns(results);
+    const headings = [
       mayAct && checkbox(ids, "Select this page"),
-      "Device",
-      "Connection",
-      ...results.names,
-      ">Last activity",
-      mayAct && "Twin",
-      mayAct && "Tags",
+      ...columns.map((it) => headingView(it, results, sortBy)),
     ];
     const rows = results.rows.map((twin) => ({
       key: twin.deviceId,
       class: isSelected(twin.deviceId) ? "on" : null,
       cells: [
         mayAct && checkbox([twin.deviceId], `Select ${twin.deviceId}`),
-        deviceLink(twin.deviceId, true),
-        connectionState(twin),
-        ...results.names.map((name) => [findValue(twin, name, indexedTags())]),
-        ago(twin.lastActivityTime),
-        ...(mayAct ? [twinState(twin), tagsView(twin)] : []),
+        ...columns.map((column) => column.view(twin)),
       ].slice(mayAct ? 0 : 1),
     }));
-    return h("div.list", table("Devices", columns.filter(Boolean), rows));
+    return h("div.list", table("Devices", headings.filter(Boolean), rows));
   };
   const emptyView = () => {
     if (results.text === "")
@@ -164,7 +233,7 @@ export function devices(visit) {
       ),
     );
   const bulkView = () => {
-    const all = results.count ?? (results.text === "" ? total() : null);
+    const all = countResults();
     const selectAll = () => {
       isAllSelected = true;
       results.countAll();
@@ -186,216 +255,54 @@ export function devices(visit) {
       }),
     );
   };
+  const toolsView = () => [
+    h(
+      "div.tools",
+      filtersView(text, searchFor),
+      h(
+        "div.actions",
+        results.sort && button("Stop sorting", () => sortBy(""), { style: "small" }),
+        button("Columns…", () => chooseColumns(results), { style: "small" }),
+        button("Export…", () => exportDevices(results, countResults()), {
+          style: "small",
+          reason: results.rows.length ? null : "There are no results.",
+        }),
+      ),
+    ),
+    h("div.tools", helpView(), groupsView(visit, results)),
+  ];
   const view = () => {
     // A search needs the indexes, which the status names. The plain list does not wait for them.
     if (!isStarted && (initial === "" || app.status.data || app.status.error)) {
       isStarted = true;
       search();
     }
+    if (!results) return waiting("Loading…");
     return [
-      head(
-        "Devices",
-        null,
-        button("Create device…", createDevice, {
-          role: "owner",
-          style: "primary",
-          command: "ironhub device create ID",
-        }),
-      ),
-      !results
-        ? waiting("Loading…")
-        : [
-            searchView(),
-            hasRole("operator") && h("div.tools", helpView(), groupsView(visit, results)),
-            results.error && failure(results.error),
-            results.isLoading && waiting(results.rows.length ? "Searching for more…" : "Searching…"),
-            results.rows.length > 0
-              ? [rowsView(), pagerView()]
-              : !results.isLoading && !results.error && [emptyView(), results.starts.length > 1 && pagerView()],
-            (isAllSelected || selected.size > 0) && bulkView(),
-          ],
+      searchView(),
+      hasRole("operator") && toolsView(),
+      results.error && failure(results.error),
+      results.isLoading && waiting("Searching…"),
+      results.rows.length > 0
+        ? [rowsView(), pagerView()]
+        : !results.isLoading && !results.error && [emptyView(), results.starts.length > 1 && pagerView()],
+      (isAllSelected || selected.size > 0) && bulkView(),
     ];
   };
-  const toggle = () =>
-    /** @type {HTMLElement} */ (document.activeElement.closest("tr")?.querySelector("input"))?.click();
-  return {
-    title: "Devices",
-    command: () => (results?.condition ? command("query", [results.query]) : "ironhub device list"),
-    keys: [
-      ["s", "search", () => document.getElementById("search").focus()],
-      ["j k", "move"],
-      ["x", "select", toggle],
-      ["n", "new device", () => hasRole("owner") && createDevice()],
-    ],
-    view,
-  };
+  shared.command = () => (results ? listCommand(results) : "ironhub device list");
+  return view;
 }
 
-/** The results of one search, one page at a time. The members of a page are fixed, but their rows stay current. */
-class Results {
-  #controller = new AbortController();
-  /** Ends the requests of the current page. */
-  #page = new AbortController();
-  /** @type {any[]} */
-  rows = [];
-  /** The start of each page up to the current one. @type {any[]} */
-  starts = [null];
-  /** @type {string[]} */
-  names = [];
-  isLoading = true;
-  isList = false;
-  condition = "";
-  query = "";
-  time = now();
-  /** @type {any} */ error;
-  /** @type {any} */ next;
-  /** @type {any} */ search;
-  /** @type {any} */ groups;
-  /** @type {number} */ count;
-  /** @type {number} */ milliseconds;
-  /** @type {import("../parts/state.js").Resource} */ live;
-
-  /** @param {import("../parts/state.js").Visit} visit @param {string} text @param {string[]} indexedTags */
-  constructor(visit, text, indexedTags) {
-    this.visit = visit;
-    this.text = text;
-    this.indexedTags = indexedTags;
-    this.signal = AbortSignal.any([visit.signal, this.#controller.signal]);
-    this.#attempt(() => this.#start());
-  }
-
-  stop() {
-    this.#controller.abort();
-  }
-
-  /** @param {() => Promise<any>} work */
-  async #attempt(work) {
-    redraw();
-    await work().catch((error) => {
-      if (error.name !== "AbortError") [this.error, this.isLoading] = [error, false];
-    });
-    redraw();
-  }
-
-  async #start() {
-    const start = performance.now();
-    // Viewers cannot read twins, so all that they type is an id.
-    this.search = parseSearch(hasRole("operator") || !this.text ? this.text : `id:${this.text}`, this.indexedTags);
-    this.isList = this.search.prefix !== null;
-    this.names = this.search.names;
-    this.condition = await this.search.build(async (path) => {
-      const { rows } = await this.#query(
-        `SELECT ${path} AS v, COUNT() AS n FROM devices WHERE IS_STRING(${path}) GROUP BY ${path}`,
-      );
-      return rows.map(({ v }) => v);
-    });
-    this.query = `SELECT * FROM devices${this.#where()}`;
-    await this.#load();
-    this.milliseconds = performance.now() - start;
-    if (!this.next) this.count = this.rows.length;
-    else if (!this.isList) await this.countAll();
-    if (this.visit.params.by) await this.group(this.visit.params.by);
-  }
-
-  #where() {
-    return this.condition && ` WHERE ${this.condition}`;
-  }
-
-  /** @param {string} query */
-  #query(query, options = {}) {
-    return runQuery(query, { signal: this.signal, ...options });
-  }
-
-  /** @param {number} step */
-  turn(step) {
-    if (this.isLoading) return;
-    step > 0 ? this.starts.push(this.next) : this.starts.pop();
-    this.#attempt(() => this.#load());
-  }
-
-  async #load() {
-    this.#page.abort();
-    this.#page = new AbortController();
-    const signal = AbortSignal.any([this.signal, this.#page.signal]);
-    const start = this.starts.at(-1);
-    [this.isLoading, this.error, this.time] = [true, null, now()];
-    if (this.isList) {
-      const { prefix } = this.search;
-      const list = (/** @type {AbortSignal} */ signal) =>
-        call("GET", "/devices", { query: { prefix, after: start, top: PAGE_ROWS + 1 }, signal });
-      // A list is cheap, so it also shows new devices.
-      const load = async (/** @type {AbortSignal} */ signal) => {
-        const found = prefix === "" || isDeviceId(prefix) ? await list(signal) : [];
-        const rows = found.slice(0, PAGE_ROWS);
-        this.rows = hasRole("operator") ? await this.#readTwins(rows, signal) : rows;
-        [this.next, this.time] = [found.length > PAGE_ROWS && rows.at(-1).deviceId, now()];
-        if (!this.next && start === null) this.count = this.rows.length;
-        return true;
-      };
-      await load(signal);
-      this.#keepCurrent(load, signal);
-    } else {
-      [this.rows, this.next] = [[], start];
-      do {
-        const page = await this.#query(this.query, { size: PAGE_ROWS - this.rows.length, next: this.next, signal });
-        [this.rows, this.next] = [[...this.rows, ...page.rows], page.next];
-        redraw();
-      } while (this.next && this.rows.length < PAGE_ROWS);
-      this.rows.sort((a, b) => (a.deviceId < b.deviceId ? -1 : 1));
-      this.#keepCurrent(async (signal) => (this.rows = await this.#readTwins(this.rows, signal)), signal);
-    }
-    this.isLoading = false;
-  }
-
-  /** @param {(signal: AbortSignal) => Promise<any>} load @param {AbortSignal} until */
-  #keepCurrent(load, until) {
-    let isFresh = true;
-    this.live = this.visit.poll(async (signal) => (isFresh ? !(isFresh = false) : load(signal)), 5, until);
-  }
-
-  /** Deleted devices are left out. @param {any[]} rows @param {AbortSignal} signal */
-  async #readTwins(rows, signal) {
-    const twins = new Map();
-    for (let next = null; rows.length > 0; ) {
-      const page = await this.#query(`SELECT * FROM devices WHERE ${oneOf(rows.map(({ deviceId }) => deviceId))}`, {
-        next,
-        signal,
-        seconds: 15,
-      });
-      page.rows.forEach((twin) => twins.set(twin.deviceId, twin));
-      if (!(next = page.next)) break;
-    }
-    return rows.map(({ deviceId }) => twins.get(deviceId)).filter(Boolean);
-  }
-
-  countAll() {
-    return this.#attempt(
-      async () =>
-        (this.count ??= (await this.#query(`SELECT COUNT() AS n FROM devices${this.#where()}`)).rows[0]?.n ?? 0),
-    );
-  }
-
-  /** Counts the results for each value of a tag or property. @param {string} name */
-  group(name) {
-    const groups = (this.groups = name ? { name, rows: null } : null);
-    return this.#attempt(async () => {
-      if (!groups) return;
-      const found = [];
-      for (const path of findPaths(name, this.indexedTags)) {
-        const { rows } = await this.#query(
-          `SELECT ${path} AS v, COUNT() AS n FROM devices${this.#where()} GROUP BY ${path}`,
-        );
-        found.push(...rows.filter(({ v }) => v != null && typeof v !== "object"));
-      }
-      groups.rows = found.sort((a, b) => b.n - a.n);
-    });
-  }
-
-  /** @param {string} cost the cost of reading all devices, if that takes time */
-  describeWork(cost) {
-    const path = this.isList ? "by id" : this.search?.index ? `index on ${this.search.index}` : cost || "no index";
-    return this.milliseconds == null ? path : `${path}, ${number(Math.round(this.milliseconds))} ms`;
-  }
+/** @param {string} text the search @param {(text: string) => void} search */
+function filtersView(text, search) {
+  // The words cannot be combined with the query language.
+  const words = readQuery(text) === null ? text.split(" ") : [];
+  const others = words.filter((word) => !Object.hasOwn(FILTERS, word) && !/^(cause|silent):/.test(word));
+  const filter = ([word, label]) => {
+    const pressed = words.includes(word);
+    return button(label, () => search([...others, pressed ? "" : word].join(" ").trim()), { style: "small", pressed });
+  };
+  return h("div.actions.states", { role: "group", "aria-label": "States" }, Object.entries(FILTERS).map(filter));
 }
 
 function helpView() {
@@ -452,42 +359,5 @@ function groupsView(visit, results) {
       }),
     ),
     name && bars,
-  );
-}
-
-/** @param {any} device a twin or an identity */
-export function connectionState({ status, statusReason, connectionState }) {
-  if (status === "disabled")
-    return state("warn", "Disabled ", statusReason && h("span.quiet", `“${visible(statusReason)}”`));
-  return connectionState === "Connected" ? state("good", "Connected") : state("off", "Offline");
-}
-
-/** @param {any} twin @param {string} name @param {string[]} indexedTags */
-function findValue(twin, name, indexedTags) {
-  const value = findPaths(name, indexedTags)
-    .map((path) => valueAt(twin, path))
-    .find((it) => it !== undefined);
-  return h(
-    "span.cut",
-    value === undefined ? "–" : typeof value === "string" ? visible(value) : colored(JSON.stringify(value)),
-  );
-}
-
-/** @param {any} twin */
-function twinState(twin) {
-  const pending = compareProperties(twin).filter(({ differs }) => differs).length;
-  return pending ? h("span.warn-text", `${count(pending, "change")} pending`) : h("span.quiet", "in sync");
-}
-
-/** @param {any} twin */
-function tagsView({ tags }) {
-  return h(
-    "span.cut.quiet",
-    visible(
-      [...leaves(tags)]
-        .slice(0, 4)
-        .map(([name, value]) => `${name}: ${value.replace(/^"|"$/g, "")}`)
-        .join(", "),
-    ),
   );
 }

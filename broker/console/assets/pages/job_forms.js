@@ -1,11 +1,73 @@
-// The dialogs that start jobs and rollouts.
+// The dialogs that start, repeat and cancel jobs.
 
-import { call, ifMatch, path } from "../parts/api.js";
+import { call, path } from "../parts/api.js";
 import { openForm, questioner, readJson } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
-import { address, go } from "../parts/state.js";
-import { describeJob, describeRollout, isBaseDeployment } from "./rollout_effects.js";
+import { address, go, now } from "../parts/state.js";
+import { describeAllChildren } from "./device_forms.js";
+import { describeJob } from "./rollout_effects.js";
 
+/** @typedef {import("../parts/dialog.js").Field} Field */
+
+/**
+ * The kinds of jobs, by their names on the command line. Those without an `action` change the registry.
+ * @type {Record<string, {type: string, verb: string, fields: Field[], text?: string, role?: string, cutsOff?: boolean, action?: (values: any) => any}>}
+ */
+export const KINDS = {
+  twin: {
+    type: "scheduleUpdateTwin",
+    verb: "Update the twins of",
+    fields: [
+      {
+        name: "desired",
+        label: "Desired properties",
+        type: "lines",
+        hint: 'JSON such as {"interval": 10}. Other properties stay, and null deletes one.',
+      },
+      { name: "tags", label: "Tags", type: "lines", hint: "JSON, optional" },
+    ],
+    action: describeUpdate,
+  },
+  method: {
+    type: "scheduleDeviceMethod",
+    verb: "Call a method on",
+    fields: [
+      { name: "method", label: "Method name", required: true },
+      {
+        name: "payload",
+        label: "Payload",
+        type: "lines",
+        hint: "JSON, optional. The call fails for devices that are not connected.",
+      },
+    ],
+    action: ({ method, payload }) => ({
+      cloudToDeviceMethod: { methodName: method, payload: readJson("The payload", payload) },
+    }),
+  },
+  disable: {
+    type: "disableDevices",
+    verb: "Disable",
+    text: "A disabled device and its modules lose their connections, and the hub refuses them until it is enabled.",
+    fields: [{ name: "reason", label: "Reason", hint: "Optional. It is shown with each device." }],
+    cutsOff: true,
+  },
+  enable: { type: "enableDevices", verb: "Enable", text: "An enabled device can connect again.", fields: [] },
+  delete: {
+    type: "deleteDevices",
+    verb: "Delete",
+    text: "This deletes their keys, twins, modules and queued messages for good.",
+    fields: [{ name: "confirmation", label: "Type delete to confirm", required: true }],
+    role: "owner",
+    cutsOff: true,
+  },
+};
+/** @type {Field} */
+const START = {
+  name: "start",
+  label: "Start",
+  type: "datetime-local",
+  hint: "Optional, in your time zone. The job takes the devices that match when it starts.",
+};
 const WHERE = {
   name: "condition",
   label: "Devices",
@@ -24,52 +86,57 @@ function checkSyntax(condition) {
   if (/^\s*(select|where)\s/i.test(bare)) throw new Error("This field needs only the condition that follows `WHERE`.");
 }
 
-/** @param {"twin" | "method"} kind @param {{condition: string, count: number}} [target] from a search; otherwise the form asks */
+/** @param {any} job */
+export function findKind({ type }) {
+  return Object.keys(KINDS).find((kind) => KINDS[kind].type === type);
+}
+
+/** @param {string} kind one of `KINDS` @param {{condition: string, count: number}} [target] from a search; otherwise the form asks */
 export function createJob(kind, target) {
+  const { verb, text, fields, cutsOff, action } = KINDS[kind];
   const ask = questioner();
-  const subject = target ? count(target.count, "device") : "many devices";
-  /** @type {import("../parts/dialog.js").Field[]} */
-  const fields =
-    kind === "twin"
-      ? [
-          {
-            name: "desired",
-            label: "Desired properties",
-            type: "lines",
-            hint: 'JSON such as {"interval": 10}. Other properties stay, and null deletes one.',
-          },
-          { name: "tags", label: "Tags", type: "lines", hint: "JSON, optional" },
-        ]
-      : [
-          { name: "method", label: "Method name", required: true },
-          {
-            name: "payload",
-            label: "Payload",
-            type: "lines",
-            hint: "JSON, optional. The call fails for devices that are not connected.",
-          },
-        ];
+  const title = `${verb} ${target ? count(target.count, "device") : "many devices"}`;
+  const toUtc = (/** @type {string} */ start) => new Date(start).toJSON() ?? undefined;
+  // The search may be old, so the devices are counted again.
+  const effect = async (/** @type {AbortSignal} */ signal) =>
+    `${await describeJob(target.condition, signal)} ${await describeAllChildren(target.condition, signal)}`;
   openForm({
-    title: kind === "twin" ? `Update the twins of ${subject}` : `Call a method on ${subject}`,
-    text: "The hub does this as a job, also when you close the page.",
-    fields: target ? fields : [WHERE, ...fields],
-    submit: "Start job",
-    command: ({ condition = target.condition, desired, tags, method, payload }) =>
-      kind === "twin"
-        ? command("job create twin", [], { where: condition || "*", desired: desired || (!tags && "{}"), tags })
-        : command("job create method", [method || "NAME"], { where: condition || "*", payload }),
-    run: async ({ condition = target.condition, ...values }, { signal }) => {
-      const jobId = `${kind}-${new Date().toISOString().replace(/\D/g, "")}`;
-      const action = kind === "twin" ? describeUpdate(values) : describeCall(values);
+    title,
+    text: [text, " The hub does this as a job, also when you close the page."],
+    effect: cutsOff && effect,
+    fields: [...(target ? [] : [WHERE]), ...fields, START],
+    submit: action ? "Start job" : title,
+    isDangerous: cutsOff,
+    command: ({ condition = target.condition, desired, tags, method, payload, reason, start }) =>
+      command(`job create ${kind}`, kind === "method" ? [method || "NAME"] : [], {
+        where: condition || "*",
+        desired: desired || (kind === "twin" && !tags && "{}"),
+        tags,
+        payload,
+        reason,
+        start: toUtc(start),
+      }),
+    run: async ({ condition = target.condition, start, ...values }, { signal }) => {
+      const content = action?.(values) ?? { statusReason: values.reason };
+      if (kind === "delete" && values.confirmation.trim() !== "delete") throw new Error("The word must be `delete`.");
+      // The hub would start at once, which nobody wants who has mistyped a date.
+      if (Date.parse(start) < now()) throw new Error("The start must be in the future. Leave it empty to start now.");
       if (!target) {
         checkSyntax(condition);
         ask(await describeJob(condition, signal));
       }
-      await call("PUT", path`/jobs/v2/${jobId}`, { body: { jobId, queryCondition: condition, ...action } });
-      go(address("jobs", { job: jobId }));
-      return "The job has started.";
+      return startJob(kind, { queryCondition: condition, startTime: toUtc(start), ...content });
     },
   });
+}
+
+/** @param {string} kind @param {any} content */
+async function startJob(kind, content) {
+  const { type, action } = KINDS[kind];
+  const id = `${kind}-${new Date().toISOString().replace(/\D/g, "")}`;
+  await call("PUT", path`/jobs/${action ? "v2" : "registry"}/${id}`, { body: { type, ...content } });
+  go(address("job", { id }));
+  return content.startTime ? "The job is scheduled." : "The job has started.";
 }
 
 /** @param {any} values */
@@ -77,77 +144,41 @@ function describeUpdate(values) {
   const desired = readJson("The desired properties", values.desired);
   const tags = readJson("The tags", values.tags);
   if (!desired && !tags) throw new Error("Enter desired properties or tags.");
-  return { type: "scheduleUpdateTwin", updateTwin: { etag: "*", tags, properties: desired && { desired } } };
+  return { updateTwin: { etag: "*", tags, properties: desired && { desired } } };
 }
 
-/** @param {any} values */
-function describeCall({ method, payload }) {
-  return {
-    type: "scheduleDeviceMethod",
-    cloudToDeviceMethod: { methodName: method, payload: readJson("The payload", payload) },
-  };
-}
-
-/** The content of a rollout cannot change. @param {any} rollout null for a new one @param {() => void} onDone */
-export function editRollout(rollout, onDone) {
-  const ask = questioner();
-  const isNew = () => !rollout;
+/** @param {any} job */
+export function retryJob(job) {
+  const { jobId, updateTwin, cloudToDeviceMethod, statusReason, maxExecutionTimeInSeconds } = job;
+  const kind = findKind(job);
+  const queryCondition = `FROM devices.jobs WHERE jobId = "${jobId}" AND status = 'failed'`;
   openForm({
-    title: rollout ? `Edit the rollout ${rollout.id}` : "Create a rollout",
-    text: "A rollout keeps desired properties set on all devices that meet its condition, also on those that do so later. It removes them from a device that stops meeting it.",
-    fields: [
-      {
-        name: "id",
-        label: "Name",
-        required: true,
-        value: rollout?.id,
-        hint: "Lower-case letters, digits and hyphens",
-        when: isNew,
-      },
-      { ...WHERE, value: rollout?.targetCondition },
-      {
-        name: "desired",
-        label: "Desired properties",
-        type: "lines",
-        required: true,
-        hint: 'JSON such as {"firmware": "4.3"}',
-        when: isNew,
-      },
-      {
-        name: "priority",
-        label: "Priority",
-        type: "number",
-        value: rollout?.priority ?? 10,
-        hint: "If two rollouts set a property, the higher one wins.",
-      },
+    title: `Retry ${count(job.deviceJobStatistics.failedCount, "failed device")}`,
+    text: [
+      "A new job does the same for only these devices. ",
+      cloudToDeviceMethod ? "A device that did not answer in time may then run the method twice." : KINDS[kind].text,
     ],
-    submit: "Save",
-    command: ({ id, condition, desired, priority }) =>
-      command(`configuration ${rollout ? "update" : "create"}`, [id || "ID"], {
-        where: condition || "*",
-        desired: !rollout && (desired || "{}"),
-        priority,
-      }),
-    run: async ({ id, condition, desired, priority }, { signal }) => {
-      const properties = Object.entries(readJson("The desired properties", desired) ?? {});
-      const content = rollout?.content ?? {
-        deviceContent: Object.fromEntries(properties.map(([name, value]) => [`properties.desired.${name}`, value])),
-      };
-      const body = {
-        id,
-        content,
-        labels: rollout?.labels,
-        metrics: rollout && { queries: rollout.metrics.queries },
-        targetCondition: condition,
-        priority: Number(priority),
-      };
-      if (condition !== rollout?.targetCondition || (isBaseDeployment(content) && body.priority !== rollout.priority)) {
-        checkSyntax(condition);
-        ask(await describeRollout(rollout, body, signal));
-      }
-      await call("PUT", path`/configurations/${id}`, { body, headers: ifMatch(rollout?.etag), seconds: 120 });
-      onDone();
-      return `The rollout ${id} is saved.`;
-    },
+    submit: "Start job",
+    isDangerous: KINDS[kind].cutsOff,
+    command: () => command("job retry", [jobId]),
+    run: () =>
+      startJob(kind, { queryCondition, updateTwin, cloudToDeviceMethod, statusReason, maxExecutionTimeInSeconds }),
+  });
+}
+
+/** The id of the job whose failures this one repeats. @param {any} job */
+export function findRetried({ queryCondition }) {
+  return queryCondition.match(/^FROM devices\.jobs WHERE jobId = "([\w-]+)" AND status = 'failed'$/)?.[1];
+}
+
+/** @param {string} id @param {() => void} onDone */
+export function cancelJob(id, onDone) {
+  openForm({
+    title: `Cancel the job ${id}`,
+    text: "Devices that are done stay as they are.",
+    submit: "Cancel job",
+    isDangerous: true,
+    command: () => command("job cancel", [id]),
+    run: () => call("POST", path`/jobs/v2/${id}/cancel`).then(() => (onDone(), "The job is canceled.")),
   });
 }

@@ -1,133 +1,159 @@
-// Rollouts (automatic device configurations) and jobs.
+// The jobs, and one job with its result for each device.
 
-import { call, ifMatch, path, readPage, runQuery } from "../parts/api.js";
-import { button, deviceLink, facts, head, section, segmented, state, table, whenLoaded } from "../parts/controls.js";
-import { confirmDeletion, openForm } from "../parts/dialog.js";
-import { capital, clock, colored, command, count, number, visible } from "../parts/format.js";
+import { call, path, readRows } from "../parts/api.js";
+import {
+  button,
+  crumbs,
+  facts,
+  head,
+  problemBox,
+  recordList,
+  section,
+  segmented,
+  state,
+  whenLoaded,
+} from "../parts/controls.js";
+import { capital, clock, colored, command, count, number, shorten, visible, word } from "../parts/format.js";
+import { pagedList } from "../parts/paging.js";
+import { queryPages } from "../parts/query_pages.js";
 import { h } from "../parts/render.js";
 import { literal } from "../parts/search.js";
-import { address, go } from "../parts/state.js";
-import { createJob, editRollout } from "./job_forms.js";
-import { describeRollout } from "./rollout_effects.js";
+import { address, now } from "../parts/state.js";
+import { KINDS, cancelJob, createJob, findKind, findRetried, retryJob } from "./job_forms.js";
 
-const ROWS_MAX = 50;
+const LIST = "/jobs/v2/query?all=true";
 const ENDED = ["completed", "failed", "cancelled"];
+/** The search for failures reads all rows of a job. The pause between two searches grows with them: 100 s for a million. */
+const PAUSE_MS_PER_ROW = 0.1;
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function jobs(visit) {
-  if (visit.params.job) return job(visit, visit.params.job);
-  // The hub counts the targets of each rollout for this list, which can read all devices.
-  const rollouts = visit.poll(
-    (signal) => call("GET", "/configurations", { query: { top: 100 }, signal, seconds: 300 }),
-    30,
-  );
-  const all = visit.poll(async (signal) => {
-    const found = [];
-    let next = null;
-    do {
-      const page = await readPage("GET", "/jobs/v2/query", { next, signal });
-      found.push(...page.rows);
-      next = page.next;
-    } while (next);
-    return found;
-  }, 5);
-  const refresh = () => rollouts.refresh();
-  const jobRow = (/** @type {any} */ it) => ({
+  const list = pagedList(visit, "GET", LIST);
+  const running = visit.poll((signal) => readRows("GET", `${LIST}&jobStatus=running`, { size: 100, signal }), 5);
+  const describe = (/** @type {number} */ total) =>
+    `${capital(word(total))} ${total > 1 ? "jobs are" : "job is"} running.`;
+  const row = (/** @type {any} */ it) => ({
     key: it.jobId,
+    href: address("job", { id: it.jobId }),
     cells: [
-      h("a.link.mono", { href: address("jobs", { job: it.jobId }), "data-row": true }, it.jobId),
-      describeAction(it),
-      h("code.cut", it.queryCondition),
+      it.jobId,
       jobState(it),
-      clock(it.createdTime),
+      describeAction(it),
+      progressView(it),
+      h("span.cut", targetView(it)),
+      clock(it.startTime),
     ],
   });
+  const columns = ["Job", "State", "Action", "Succeeded", "Devices", ">Start"];
   const view = () => [
-    head("Rollouts and jobs", "A rollout keeps the twins of devices as you want them. A job does something once."),
-    section(
-      "Rollouts",
-      button("Create rollout…", () => editRollout(null, refresh), {
-        style: "primary",
-        command: "ironhub configuration list",
-      }),
-      whenLoaded(rollouts, (list) =>
-        table(
-          "Rollouts",
-          ["Rollout", "Devices", "Content", ">Priority", "Twins updated", "~Actions"],
-          list.map((it) => rolloutRow(it, refresh)),
-          "There is no rollout.",
-        ),
-      ),
+    head(
+      running.data ? describe(running.data.rows.length) : "Jobs",
+      [
+        "A job does something once on many devices. To disable, enable or delete devices, select them in ",
+        h("a.link", { href: address("devices") }, "the list of devices"),
+        ".",
+      ],
+      button("Update twins…", () => createJob("twin")),
+      button("Call method…", () => createJob("method")),
     ),
     section(
       "Jobs",
-      [button("Update twins…", () => createJob("twin")), button("Call method…", () => createJob("method"))],
-      whenLoaded(all, (list) => [
-        table(
-          "Jobs",
-          ["Job", "Action", "Devices", "State", ">Created"],
-          list.slice(0, ROWS_MAX).map(jobRow),
-          "There is no job. You can also start one from the results of a search.",
-        ),
-        list.length > ROWS_MAX &&
-          h("p.quiet", `These are the newest ${ROWS_MAX} of ${number(list.length)}. The command below lists all.`),
-      ]),
+      null,
+      list.view((rows) => recordList("Jobs", columns, rows.map(row), "There was no job in the last 30 days.")),
     ),
   ];
-  return { title: "Rollouts and jobs", command: () => "ironhub job list", keys: [["j k", "move"]], view };
+  return { title: "Jobs", command: () => "ironhub job list", keys: [["j k", "move"]], view };
 }
 
-/** @param {number} done @param {number} all */
-function progressView(done, all) {
-  return [
-    h("span.meter", h("i", { style: { width: `${(100 * done) / (all || 1)}%` } })),
-    `${number(done)} of ${number(all)}`,
-  ];
-}
-
-/** @param {any} rollout @param {() => void} refresh */
-function rolloutRow(rollout, refresh) {
-  const { id, targetCondition, content, priority, systemMetrics, metrics, etag } = rollout;
-  const { appliedCount = 0, targetedCount } = systemMetrics.results;
-  const remove = () =>
-    confirmDeletion({
-      kind: "rollout",
-      name: id,
-      byName: true,
-      effect: (signal) => describeRollout(rollout, null, signal),
-      command: command("configuration delete", [id]),
-      run: () => call("DELETE", path`/configurations/${id}`, { headers: ifMatch(etag) }).finally(refresh),
-    });
-  const own = Object.entries(metrics.results ?? {})
-    .map(([name, value]) => `${name}: ${number(value)}`)
-    .join(", ");
-  return {
-    key: id,
-    cells: [
-      h("code", id),
-      h("code.cut", targetCondition),
-      h("code.cut", colored(JSON.stringify(Object.values(content)[0]).slice(0, 300))),
-      priority,
-      [
-        targetedCount == null ? h("span.quiet", "not counted yet") : progressView(appliedCount, targetedCount),
-        h("small", own),
-      ],
-      h(
-        "div.actions",
-        button("Edit…", () => editRollout(rollout, refresh), { style: "small", name: `Edit ${id}` }),
-        button("Delete…", remove, {
-          style: "small danger",
-          name: `Delete ${id}`,
-          command: command("configuration delete", [id]),
-        }),
+/** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
+export function job(visit) {
+  const { id = "" } = visit.params;
+  let part, results, shown, progress;
+  let reloadTime = 0;
+  const show = (/** @type {string} */ only) => {
+    part?.leave();
+    [part, shown] = [visit.openPart(), only];
+    const filter = only === "failed" ? " AND status = 'failed'" : "";
+    results = queryPages(`SELECT * FROM devices.jobs WHERE jobId = ${literal(id)}${filter}`, part.signal);
+  };
+  const record = visit.poll(async (signal) => {
+    const it = await call("GET", path`/jobs/v2/${id}`, { signal, keepsNumbers: true });
+    const { failedCount, deviceCount } = it.deviceJobStatistics;
+    const current = JSON.stringify([it.status, it.deviceJobStatistics]);
+    if (current !== progress && (ENDED.includes(it.status) || Date.now() >= reloadTime)) {
+      [progress, reloadTime] = [current, Date.now() + deviceCount * PAUSE_MS_PER_ROW];
+      const only = visit.params.only ?? (failedCount ? "failed" : "all");
+      only === shown ? results.refresh() : show(only);
+    }
+    return it;
+  }, 2);
+  const choose = (/** @type {string} */ only) => {
+    visit.setParams({ only });
+    show(only);
+  };
+  const recordView = (/** @type {any} */ it) => {
+    const hasEnded = ENDED.includes(it.status);
+    const empty =
+      shown === "failed"
+        ? "No device has failed."
+        : hasEnded
+          ? "The job had no devices."
+          : "The hub selects the devices when the job starts.";
+    return [
+      head(
+        describeProgress(it),
+        !it.failureReason && it.statusMessage,
+        !hasEnded &&
+          button("Cancel job…", () => cancelJob(id, visit.refresh), {
+            style: "danger",
+            command: command("job cancel", [id]),
+          }),
+        hasEnded &&
+          it.deviceJobStatistics.failedCount > 0 &&
+          button("Retry the failed devices…", () => retryJob(it), {
+            role: KINDS[findKind(it)].role,
+            style: "primary",
+            command: command("job retry", [id]),
+          }),
       ),
+      it.failureReason && problemBox(capital(visible(it.failureReason)), null),
+      h(
+        "div.split",
+        section(
+          "Results",
+          segmented("Results to show", { all: "All", failed: "Failed" }, shown, choose),
+          results.view((rows) => recordList("Results", ["Device", "State", "Response"], rows.map(resultRow), empty)),
+        ),
+        detailsView(it),
+      ),
+    ];
+  };
+  return {
+    title: `Job ${id}`,
+    parent: address("jobs"),
+    command: () => command("job show", [id]),
+    view: () => [
+      crumbs([["Jobs", address("jobs")]], id),
+      record.error?.status === 404
+        ? head("This job does not exist.", "The hub keeps a job for up to 30 days.")
+        : whenLoaded(record, recordView),
     ],
   };
 }
 
 /** @param {any} job */
-function describeAction({ cloudToDeviceMethod }) {
-  return cloudToDeviceMethod ? ["Call ", h("code", visible(cloudToDeviceMethod.methodName))] : "Update twins";
+function describeProgress({ status, startTime, deviceJobStatistics: { deviceCount, succeededCount, failedCount } }) {
+  if (status !== "running" && !ENDED.includes(status))
+    return Date.parse(startTime) > now() ? `The job waits until ${clock(startTime)}.` : "The job waits for its start.";
+  const failures = failedCount ? `, ${number(failedCount)} failed` : "";
+  return `The job ${status === "failed" ? "has" : "is"} ${status}: ${number(succeededCount)} of ${count(deviceCount, "device")} succeeded${failures}.`;
+}
+
+/** @param {any} job */
+function describeAction(job) {
+  const method = job.cloudToDeviceMethod?.methodName;
+  if (method) return ["Call ", h("code", visible(method))];
+  return job.updateTwin ? "Update twins" : `${capital(findKind(job))} devices`;
 }
 
 /** @param {any} job a job, or its result for one device */
@@ -137,99 +163,59 @@ function jobState({ status, deviceJobStatistics }) {
   return state({ completed: "good", failed: "bad", running: "good" }[status] ?? "off", capital(status));
 }
 
-/** @param {import("../parts/state.js").Visit} visit @param {string} id @returns {import("../parts/state.js").Page} */
-function job(visit, id) {
-  const { only } = visit.params;
-  const record = visit.poll((signal) => call("GET", path`/jobs/v2/${id}`, { signal }), 2);
-  const query = `SELECT * FROM devices.jobs WHERE devices.jobs.jobId = ${literal(id)}${only === "failed" ? " AND devices.jobs.status = 'failed'" : ""}`;
-  const results = visit.poll(async (signal) => {
-    const rows = [];
-    let next = null;
-    do {
-      const page = await runQuery(query, { size: ROWS_MAX - rows.length, next, signal });
-      rows.push(...page.rows);
-      next = page.next;
-    } while (next && rows.length < ROWS_MAX);
-    return { rows, hasMore: Boolean(next) };
-  }, 4);
-  const cancel = () =>
-    openForm({
-      title: `Cancel the job ${id}`,
-      text: "Devices that are done stay as they are.",
-      submit: "Cancel job",
-      isDangerous: true,
-      command: () => command("job cancel", [id]),
-      run: () => call("POST", path`/jobs/v2/${id}/cancel`).then(() => (record.refresh(), "The job is canceled.")),
-    });
-  const resultRow = ({ deviceId, moduleId, outcome, error, ...rest }) => {
-    const response = outcome?.deviceMethodResponse;
-    return {
-      key: `${deviceId}/${moduleId}`,
-      cells: [
-        deviceLink(deviceId, true),
-        jobState(rest),
-        h(
-          "span.cut.wide",
-          error
-            ? visible(error.description)
-            : response && [`${response.status} `, h("code", colored(JSON.stringify(response.payload).slice(0, 300)))],
-        ),
-      ],
-    };
-  };
-  const recordView = (/** @type {any} */ it) => {
-    const { deviceCount, succeededCount, failedCount } = it.deviceJobStatistics;
-    const title =
-      `${ENDED.includes(it.status) ? `The job is ${it.status}` : "The job is running"}: ${number(succeededCount)} of ${count(deviceCount, "device")} succeeded` +
-      (failedCount ? `, ${number(failedCount)} failed.` : ".");
-    const choose = (/** @type {string} */ chosen) =>
-      go(address("jobs", { job: id, only: chosen === "failed" && chosen }));
-    return [
-      head(
-        ["scheduled", "queued", "enqueued"].includes(it.status) ? "The job waits for its start." : title,
-        it.failureReason ?? it.statusMessage,
-        !ENDED.includes(it.status) &&
-          button("Cancel job…", cancel, { style: "danger", command: command("job cancel", [id]) }),
+/** @param {any} job */
+function progressView({ deviceJobStatistics: { deviceCount, succeededCount } }) {
+  if (!deviceCount) return "–";
+  return [
+    h("span.meter", h("i", { style: { width: `${(100 * succeededCount) / deviceCount}%` } })),
+    `${number(succeededCount)} of ${number(deviceCount)}`,
+  ];
+}
+
+/** @param {any} job */
+function targetView(job) {
+  const [id, condition] = [findRetried(job), job.queryCondition.trim()];
+  if (id) return ["Failures of ", h("a.link.mono", { href: address("job", { id }) }, id)];
+  return ["", "*"].includes(condition) ? "All" : h("code", visible(condition));
+}
+
+/** @param {any} job */
+function detailsView(job) {
+  const json = (/** @type {any} */ value) => value != null && h("code", colored(shorten(JSON.stringify(value))));
+  const condition = job.queryCondition.trim().replace(/^\*$/, "");
+  const q = /^from\s/i.test(condition) ? `SELECT * ${condition}` : condition && `where ${condition}`;
+  return section(
+    "Details",
+    !findRetried(job) && h("a.link", { href: address("devices", { q }) }, "Show the devices"),
+    facts("pairs", [
+      ["Action", describeAction(job)],
+      ["Desired", json(job.updateTwin?.properties?.desired)],
+      ["Tags", json(job.updateTwin?.tags)],
+      ["Payload", json(job.cloudToDeviceMethod?.payload)],
+      ["Reason", job.statusReason && visible(job.statusReason)],
+      ["Devices", targetView(job)],
+      ["Succeeded", progressView(job)],
+      ["Start", clock(job.startTime, 6)],
+      ["End", ENDED.includes(job.status) && job.endTime && clock(job.endTime, 6)],
+    ]),
+    job.updateTwin?.properties &&
+      h(
+        "p.empty",
+        "These numbers count the twins in the hub. A device receives its change when it is connected. The column Twin in the list of devices shows whether it has confirmed it.",
       ),
-      it.updateTwin &&
-        h(
-          "p.quiet",
-          "These numbers count the twins in the hub. A device receives its change when it is connected; the column Twin in ",
-          h(
-            "a.link",
-            { href: address("devices", { q: it.queryCondition.trim() !== "*" && `where ${it.queryCondition}` }) },
-            "the list of these devices",
-          ),
-          " shows whether it has confirmed it.",
-        ),
-      facts("facts", [
-        ["Action", describeAction(it)],
-        [
-          "Content",
-          h("code.cut.wide", colored(JSON.stringify(it.updateTwin ?? it.cloudToDeviceMethod.payload ?? null))),
-        ],
-        ["Devices", h("code.cut.wide", it.queryCondition)],
-        ["Start", clock(it.startTime, 6)],
-        ["Progress", progressView(succeededCount + failedCount, deviceCount)],
-      ]),
-      section(
-        "Results",
-        segmented("Results to show", { all: "All", failed: "Failed" }, only ?? "all", choose),
-        whenLoaded(results, ({ rows, hasMore }) => [
-          table("Results", ["Device", "State", "Response"], rows.map(resultRow), "There are none."),
-          hasMore &&
-            h("p.quiet", `These are the first ${ROWS_MAX}. For all, run `, h("code", command("query", [query]))),
-        ]),
-      ),
-    ];
-  };
+  );
+}
+
+/** @param {any} result */
+function resultRow({ deviceId, moduleId, outcome, error, status }) {
+  const response = outcome?.deviceMethodResponse;
+  const name = moduleId ? `${deviceId}/${moduleId}` : deviceId;
+  const text = error
+    ? visible(error.description)
+    : response && [`${response.status} `, h("code", colored(JSON.stringify(response.payload).slice(0, 300)))];
   return {
-    title: `Job ${id}`,
-    parent: address("jobs"),
-    command: () => command("job show", [id]),
-    view: () => [
-      h("p.crumbs", h("a.link", { href: address("jobs") }, "Rollouts and jobs"), " / ", h("code", visible(id))),
-      whenLoaded(record, recordView),
-    ],
+    key: name,
+    href: address("device", { id: deviceId, module: moduleId }),
+    cells: [name, jobState({ status }), text && h("span.wrap", text)],
   };
 }

@@ -2,8 +2,8 @@
 
 import { call } from "../parts/api.js";
 import { chart } from "../parts/chart.js";
-import { deviceLink, head, section, segmented, state, table, whenLoaded } from "../parts/controls.js";
-import { ago, capital, clock, duration, number, sentence, visible, word } from "../parts/format.js";
+import { head, section, segmented, state, table, whenLoaded } from "../parts/controls.js";
+import { ago, capital, clock, count, duration, number, sentence, visible, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, app, now } from "../parts/state.js";
 import { destinationsView } from "./destinations.js";
@@ -11,6 +11,7 @@ import { firstMinute } from "./first_minute.js";
 import { describeEvent } from "./nodes.js";
 import { outage } from "./outage.js";
 import { problemButton } from "./problem_places.js";
+import { pollTroubles, troubleTotalsView } from "./troubles.js";
 
 const VERBS = {
   put: "saved",
@@ -38,7 +39,7 @@ export function overview(visit) {
     history = visit.poll(load, span === "day" ? 60 : 10, controller.signal);
   };
   choose(visit.params.span);
-  const refusals = visit.poll((signal) => call("GET", "/deviceLog", { query: { top: 6 }, signal }), 5);
+  const troubles = pollTroubles(visit);
   const isDown = () => app.status.error?.isOutage;
 
   const statusView = (/** @type {any} */ status) => {
@@ -60,7 +61,12 @@ export function overview(visit) {
         ),
         section("Changes", null, changesView(status.changes)),
       ),
-      section("Recent problems of clients", null, lossesView(status), whenLoaded(refusals, refusalsView)),
+      section(
+        "Recent problems of clients",
+        h("a.link", { href: address("devices", { tab: "troubles" }) }, "Causes and fixes"),
+        lossesView(status),
+        whenLoaded(troubles, troubleTotalsView),
+      ),
     ];
   };
   return {
@@ -160,21 +166,4 @@ function lossesView({ events, cluster }) {
       )
     );
   });
-}
-
-/** @param {{entries: any[]}} log */
-function refusalsView({ entries }) {
-  return table(
-    "Problems of clients",
-    ["Last", "Client", "Problem", ">Times"],
-    entries.toReversed().map((it) => ({
-      cells: [
-        ago(it.time),
-        it.deviceId ? deviceLink(it.deviceId, true) : it.address,
-        h("span.wrap", visible(it.message)),
-        number(it.count),
-      ],
-    })),
-    "The running nodes have recorded no problem of a client.",
-  );
 }

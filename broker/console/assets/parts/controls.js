@@ -214,6 +214,8 @@ export function waiting(...text) {
 
 /** @param {Error} error */
 export function failure(error) {
+  if (error.message.includes("requires version"))
+    return h("p.empty", { role: "status" }, "This is available when the upgrade of the hub is finalized.");
   return h("p.failure", { role: "alert" }, sentence(error.message));
 }
 

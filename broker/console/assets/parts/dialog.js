@@ -29,7 +29,7 @@ export function openDialog(name, view, style = "") {
  * @typedef {object} Field
  * @property {string} name
  * @property {string} label
- * @property {"text" | "password" | "number" | "lines" | "select" | "checkbox" | "checkboxes"} [type]
+ * @property {"text" | "password" | "number" | "datetime-local" | "lines" | "select" | "checkbox" | "checkboxes"} [type]
  * @property {any} [value]
  * @property {string[] | Record<string, string>} [options]
  * @property {string} [hint]

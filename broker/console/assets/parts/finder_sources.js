@@ -46,8 +46,8 @@ export const SOURCES = [
   {
     note: "job",
     role: "operator",
-    list: async (signal) => (await readRows("GET", "/jobs/v2/query", { size: NAMES_MAX, signal })).rows,
-    result: ({ jobId }) => ({ label: jobId, href: address("jobs", { job: jobId }) }),
+    list: async (signal) => (await readRows("GET", "/jobs/v2/query?all=true", { size: NAMES_MAX, signal })).rows,
+    result: ({ jobId }) => ({ label: jobId, href: address("job", { id: jobId }) }),
   },
   {
     note: "enrollment group",

@@ -1,14 +1,19 @@
 // Translates the text of the search box to a condition of the query language (docs/features/queries.md).
 
+import { now } from "./state.js";
+
 const STATES = {
   connected: "connectionState = 'Connected'",
   offline: "connectionState = 'Disconnected'",
+  refused: "trouble.kind = 'refused'",
+  failing: "trouble.kind = 'failing'",
   disabled: "status = 'disabled'",
   enabled: "status = 'enabled'",
   edge: "capabilities.iotEdge = true",
 };
 /** The states that have an index in every hub. */
-const INDEXED_STATES = ["connected", "disabled"];
+const INDEXED_STATES = ["connected", "disabled", "refused", "failing"];
+const UNIT_SECONDS = { s: 1, m: 60, h: 3600, d: 86_400 };
 /** The hub's own properties. A tag or reported property can have the same name. */
 const OWN =
   /^(deviceId|status(Reason|UpdateTime)?|connectionState(UpdatedTime)?|lastActivityTime|cloudToDeviceMessageCount|authenticationType|modelId|capabilities\.iotEdge)$/i;
@@ -25,11 +30,14 @@ export const EXAMPLES = [
       .filter((state) => state !== "offline")
       .join(", ")}`,
   ],
+  ["cause:wrong_key", "refused or failing with this cause; the tab Troubles has those that occur"],
+  ["silent:1d", "active once, but not for a day; also 30m, 12h"],
   ["site:lyon", "a tag or reported property; also tags.site, reported.site, desired.site"],
   ["firmware<4.10", "numbers and versions; also <=, >, >=, !="],
   ["site:lyon OR site:oslo", "either of them"],
   ["lastActivityTime<2026-12-27", "times, in UTC"],
   ["where NOT IS_DEFINED(tags.site)", "any condition of the query language"],
+  ["SELECT … FROM devices …", "any query"],
 ];
 
 /** @param {string} text */
@@ -49,7 +57,9 @@ export function oneOf(ids) {
 
 /** The places in a twin that a name can mean. @param {string} name @param {string[]} indexedTags */
 export function findPaths(name, indexedTags) {
-  const [, section, rest] = name.match(/^(?:(tags|(?:properties\.)?(?:reported|desired))\.)?(.*)$/s);
+  const [, section, rest] = name.match(
+    /^(?:(tags|trouble|configurations|(?:properties\.)?(?:reported|desired))\.)?(.*)$/s,
+  );
   const steps = rest
     .split(".")
     .map((step) => (/^[a-z_]\w*$/i.test(step) ? step : `[[${step}]]`))
@@ -64,17 +74,21 @@ export function compareVersions(a, b) {
   return a.localeCompare(b, "en", { numeric: true });
 }
 
+/** Whether a text is a query whose result is no plain list of devices. @param {string} text */
+export function isOtherQuery(text) {
+  return /^\s*select\s+\S/i.test(text) && !/^\s*select\s+\*\s+from\s+devices(\s+where\s|\s*$)/i.test(text);
+}
+
 /** The condition in a text that has the query language, or else null. It is empty for all devices. @param {string} text */
 export function readQuery(text) {
+  if (isOtherQuery(text)) return text;
   const bare = text.replace(QUOTED, (it) => "_".repeat(it.length));
-  const start = bare.match(/^\s*(select\s.*?\sfrom\s+devices(\s+where\s|\s*$)|where\s)/is)?.[0];
-  if (/^\s*select\s/i.test(bare) && (!start || /\sgroup\s+by\s|^\s*select\s+top\s/i.test(bare))) {
-    throw new Error(
-      "This page lists devices, so a query must have the form `SELECT * FROM devices WHERE …`. Run others with `ironhub query`.",
-    );
-  }
+  const start = bare.match(/^\s*(select\s+\*\s+from\s+devices(\s+where\s|\s*$)|where\s)/i)?.[0];
   if (start) return text.slice(start.length).trim();
-  return /(^|\s)(not\s|n?in\s*\[|(is_\w+|array_contains|(starts|ends)_?with|contains)\()|\s\(|^\s*\(.*\s|<>/i.test(bare)
+  // No id and no word of a search has brackets, arithmetic, or a comparison with null or with another path.
+  if (/\[|\s[-+*/%]\s|\)\s+[=<>!]|(^|\s)rollouts\.\S+\s*!?=|[=<>]\s*(null\b|(tags|properties)\.)/.test(bare))
+    return text;
+  return /(^|\s)(not\s|(is_\w+|array_contains|(starts|ends)_?with|contains)\()|\s\(|^\s*\(.*\s|<>/i.test(bare)
     ? text
     : null;
 }
@@ -131,6 +145,15 @@ function parseTerm(term, indexedTags) {
     if (!Object.hasOwn(STATES, value))
       throw new Error(`After \`is:\` comes one of: ${Object.keys(STATES).join(", ")}.`);
     return { index: INDEXED_STATES.includes(value) && `the state ${value}`, build: fixed(STATES[value]) };
+  }
+  if (name === "cause" && operator === ":")
+    return { index: "troubles", build: fixed(`trouble.cause = ${literal(value.toLowerCase().replace(/[ -]/g, "_"))}`) };
+  if (name === "silent" && operator === ":") {
+    const [, amount, unit] = value.match(/^(\d{1,4})([smhd])$/) ?? [];
+    if (!unit) throw new Error("After `silent:` comes a time such as `30m`, `12h` or `7d`.");
+    const since = new Date(now() - Number(amount) * UNIT_SECONDS[unit] * 1000).toISOString();
+    // The hub writes "never" as a time in the year 1.
+    return { build: fixed(`(lastActivityTime > '1970' AND lastActivityTime < '${since}')`) };
   }
   const paths = findPaths(name, indexedTags);
   const any = (/** @type {string[]} */ parts) => (parts.length > 1 ? `(${parts.join(" OR ")})` : (parts[0] ?? "false"));

@@ -26,6 +26,8 @@ const TEXTS = {
   "mqtt.sas_grace_seconds": ["Grace period of MQTT tokens"],
   "amqp.sas_grace_seconds": ["Grace period of AMQP tokens"],
   fault_injection: ["Fault injection"],
+  "limits.device_messages_per_minute": ["Messages from each device"],
+  "limits.device_bytes_per_minute": ["Data from each device"],
   "limits.profile": ["Size of twins and methods"],
   "c2d.default_ttl_seconds": ["Messages expire after"],
   "c2d.max_delivery_count": ["Delivery attempts of a message"],
