@@ -1,8 +1,10 @@
 // The frame of the console: session, navigation, keys, and the line with the equivalent command.
 
 import { access } from "./pages/access.js";
+import { changes } from "./pages/changes.js";
 import { clientAddress } from "./pages/client_address.js";
 import { cluster } from "./pages/cluster.js";
+import { connections } from "./pages/connections.js";
 import { device } from "./pages/device.js";
 import { createDevice } from "./pages/device_forms.js";
 import { devices } from "./pages/devices.js";
@@ -10,12 +12,15 @@ import { endpoint } from "./pages/endpoint.js";
 import { enrollment, enrollmentGroup } from "./pages/enrollment.js";
 import { eventLog } from "./pages/event_log.js";
 import { eventLogs } from "./pages/event_logs.js";
+import { HUB_TABS, hub } from "./pages/hub.js";
 import { job, jobs } from "./pages/jobs.js";
 import { message } from "./pages/message.js";
 import { messages } from "./pages/messages.js";
 import { outage } from "./pages/outage.js";
 import { overview } from "./pages/overview.js";
 import { provisioning } from "./pages/provisioning.js";
+import { rollout } from "./pages/rollout.js";
+import { rollouts } from "./pages/rollouts.js";
 import { route, routes } from "./pages/routes.js";
 import { settings } from "./pages/settings.js";
 import { signIn, useLink } from "./pages/sign_in.js";
@@ -32,7 +37,8 @@ const PAGES = [
   { path: "", open: overview, label: "Overview", key: "o" },
   { path: "devices", open: devices, label: "Devices", key: "d" },
   { path: "device", open: device, section: "devices" },
-  { path: "address", open: clientAddress, section: "devices" },
+  { path: "connections", open: connections, label: "Connections", key: "n" },
+  { path: "address", open: clientAddress, section: "connections" },
   { path: "messages", open: messages, label: "Messages", key: "m", role: "operator" },
   { path: "message", open: message, section: "messages", role: "operator" },
   { path: "event-logs", open: eventLogs, label: "Event logs", key: "e" },
@@ -40,12 +46,16 @@ const PAGES = [
   { path: "routes", open: routes, label: "Routes", key: "r" },
   { path: "route", open: route, section: "routes", role: "owner" },
   { path: "endpoint", open: endpoint, section: "routes" },
+  { path: "rollouts", open: rollouts, label: "Rollouts", key: "u", role: "operator" },
+  { path: "rollout", open: rollout, section: "rollouts", role: "operator" },
   { path: "jobs", open: jobs, label: "Jobs", key: "j", role: "operator" },
   { path: "job", open: job, section: "jobs", role: "operator" },
   { path: "provisioning", open: provisioning, label: "Provisioning", key: "p", role: "operator" },
   { path: "enrollment-group", open: enrollmentGroup, section: "provisioning", role: "operator" },
   { path: "enrollment", open: enrollment, section: "provisioning", role: "operator" },
   { path: "cluster", open: cluster, label: "Cluster", key: "c" },
+  { path: "changes", open: changes, label: "Changes", key: "h" },
+  { path: "hub", open: hub, label: "Backups, keys, files", key: "b", role: "owner", tabs: HUB_TABS },
   { path: "access", open: access, label: "Access", key: "a", role: "owner" },
   { path: "settings", open: settings, label: "Settings", key: "s", role: "owner" },
 ];
@@ -146,14 +156,16 @@ function switchTheme() {
 }
 
 function find() {
-  const pages = MENU.filter(({ role }) => hasRole(role ?? "viewer"));
+  const pages = MENU.filter(({ role }) => hasRole(role ?? "viewer")).flatMap(({ label, path, tabs }) =>
+    Object.entries(tabs ?? { "": { label } }).map(([tab, it]) => ({ ...it, href: address(path, { tab }) })),
+  );
   const actions = [
     hasRole("owner") && ["Create a device", createDevice],
     ["Switch between light and dark", switchTheme],
     ["Sign out", signOut],
   ];
   openFinder([
-    ...pages.map(({ label, path }) => ({ label, note: "page", run: () => go(address(path)) })),
+    ...pages.map(({ label, words, href }) => ({ label, words, note: "page", run: () => go(href) })),
     ...actions.filter(Boolean).map((/** @type {any} */ [label, run]) => ({ label, note: "action", run })),
   ]);
 }

@@ -21,16 +21,20 @@ from waiting import LIMIT, until
 PROVIDER = "127.0.0.2:9443"
 # The operations that each role adds to the one before it. Written by hand: everything else must be refused.
 VIEWER = """GET /openapi.json|GET /status|GET /status/history|GET /statistics/devices|GET /devices|GET /devices/x|GET /devices/x/modules
-GET /devices/x/connections|GET /devices/x/log|GET /deviceLog"""
+GET /devices/x/connections|GET /devices/x/log|GET /deviceLog|GET /changes|GET /connections
+GET /eventLogs|GET /statistics/senders|GET /statistics/troubles"""
 OPERATOR = """POST /devices/query|GET /twins/x|PATCH /twins/x|PUT /twins/x|POST /twins/x/methods|GET /twins/x/modules/x
 PATCH /twins/x/modules/x|PUT /twins/x/modules/x|POST /twins/x/modules/x/methods|POST /devices/x/messages/deviceBound
 POST /devices/x/modules/x/messages/deviceBound|GET /devices/x/commands|DELETE /devices/x/commands|DELETE /devices/x/modules/x/commands
 POST /devices/x/disconnect|POST /devices/x/modules/x/disconnect|POST /devices/x/disable|POST /devices/x/enable|GET /devices/x/activity
 GET /messages|GET /devices/x/traces/x|GET /jobs/v2/query|GET /jobs/v2/x|PUT /jobs/v2/x|POST /jobs/v2/x/cancel|GET /configurations
 GET /configurations/x|PUT /configurations/x|DELETE /configurations/x|GET /provisioning|GET /provisioning/log|POST /enrollments/query
+GET /rollouts|GET /rollouts/x|PUT /rollouts/x|DELETE /rollouts/x|POST /rollouts/x/pause|POST /rollouts/x/resume
+POST /rollouts/x/advance|POST /rollouts/x/rollback|GET /twins/x/rollouts|GET /twins/x/modules/x/rollouts
+PUT /jobs/registry/x|GET /devices/x/series
 GET /enrollments/x|POST /enrollmentGroups/query|GET /enrollmentGroups/x|POST /registrations/query|POST /registrations/x/query|GET /registrations/x"""
 # These would bring keys to a browser.
-CLOSED = ["/backups", "/keys", "/policies/iothubowner", "/jobs"]
+CLOSED = ["/backups/1/parts/0", "/policies/iothubowner", "/jobs"]
 
 
 class HUB(Hub):
@@ -90,6 +94,17 @@ def read_cookie(person):
     return f"{cookie['name']}={cookie['value']}"
 
 
+def check_no_secrets(hub, cookie):
+    """An owner sees the state of backups and keys, but cannot get at their content."""
+    secrets = re.findall(r"(?:SharedAccess|Account)Key=([\w+/]+)", (hub.data / "hub.env").read_text())
+    assert secrets
+    secrets += [(hub.data / "join-token").read_text().strip()[-20:], "PRIVATE KEY"]
+    for path in ("/backups", "/keys", "/certificates", "/storage/containers", "/changes"):
+        status, text = send(hub, "GET", path, cookie)[:2]
+        assert status == 200 and not [it for it in secrets if it in text], path
+    assert send(hub, "POST", "/backups", cookie)[0] == 403
+
+
 def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, provider, new_person):
     device = hub.device("cool-3")
     hub.registry.update_twin(device, {"tags": {"site": "lyon"}})
@@ -131,6 +146,7 @@ def test_team_signs_in_with_its_own_accounts_and_the_hub_enforces_roles(hub, pro
         if more:
             permitted |= set(re.split("[|\n]", more))
             assert {it for it in operations if send(hub, *it.split(), cookie)[0] != 403} == permitted, role
+    check_no_secrets(hub, read_cookie(people["owner"]))
     people["viewer"].check("device-for-viewer")
 
     people["owner"].click("Connection string")
@@ -182,7 +198,7 @@ def test_audit_log_identifies_a_person_who_has_chosen_the_name_of_another(hub, p
     cookie = read_cookie(person)
     assert [
         send(hub, *request.split(), cookie)[0]
-        for request in ("PUT /consumerGroups/hers", "GET /keys", "GET /devices?keys=true")
+        for request in ("PUT /consumerGroups/hers", "POST /keys/storage/renew", "GET /devices?keys=true")
     ] == [200, 403, 200]
     person.sees("olga (mallory)", "Changes")
 

@@ -60,7 +60,7 @@ def test_search_for_a_device_does_not_count_the_targets_of_rollouts(hub, owner):
     find(owner, "cool-7")
     owner.press("Enter")
     owner.sees("cool-7", "h1")
-    assert not [url for url in urls if "/configurations" in url]
+    assert not [url for url in urls if "/configurations" in url or url == f"{owner.origin}/rollouts"]
 
 
 def test_ip_address_leads_to_its_devices(hub, owner):
@@ -69,7 +69,8 @@ def test_ip_address_leads_to_its_devices(hub, owner):
         find(owner, f"{connection['address']}:50123")
         owner.press("Enter")
         owner.sees(f"1 device recently used {connection['address']}.", "h1")
-        owner.sees("cool-8", ".records")
+        owner.sees("cool-8", "Device log")
+        owner.sees("cool-8", "Open connections")
         owner.check("address")
     find(owner, "[2001:db8::1]:443")
     owner.press("Enter")

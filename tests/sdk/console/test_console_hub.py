@@ -53,7 +53,7 @@ def test_overview_and_trace_explain_a_failing_webhook(hub, owner, webhook):
         owner.sees("The endpoint alerts is failing", ".problems")
         owner.sees("HTTP status 503", "Where messages go")
         owner.sees("Reading", "Where messages go")
-        owner.sees("Saved routing", "Changes")
+        owner.sees("Replaced all routes, endpoints and enrichments", "Changes")
         until(
             lambda: any(
                 figures[0] == 1 for _, figures in hub.registry.request("GET", "/status/history").json["points"]
@@ -176,24 +176,10 @@ def test_routes_are_created_and_tested(hub, owner, webhook):
     assert hub.registry.request("GET", "/routing").json["routes"] == []
 
 
-def test_rollouts_and_jobs_show_their_targets_before_they_start(hub, owner):
+def test_jobs_show_their_targets_before_they_start(hub, owner):
     device = hub.device("lamp")
     hub.registry.update_twin(device, {"tags": {"kind": "lamp"}})
     owner.open("jobs")
-    owner.click("Create rollout…")
-    owner.fill("Name", "firmware-4")
-    owner.fill("Devices", "tags.kind = 'lamp'")
-    owner.fill("Desired properties", '{"firmware": "4.3"}')
-    owner.click("Save")
-    owner.sees("This applies to 1 device now.")
-    owner.submit("Save")
-    owner.sees("of 1", "Rollouts")
-    until(lambda: "4.3" in str(hub.registry.twin(device)), "the rollout")
-    owner.click("Edit firmware-4")
-    owner.fill("Priority", "20")
-    owner.submit("Save")
-    owner.sees("20", "Rollouts")
-
     owner.click("Call method…")
     owner.fill("Devices", "tags.kind = 'lamp'")
     owner.fill("Method name", "blink")
@@ -206,10 +192,6 @@ def test_rollouts_and_jobs_show_their_targets_before_they_start(hub, owner):
     owner.press("g", "j")
     owner.sees("Call blink", "Jobs")
     owner.check("jobs")
-    owner.click("Delete firmware-4")
-    owner.fill("Type firmware-4 to confirm", "firmware-4")
-    owner.submit("Delete")
-    owner.sees("There is no rollout.")
 
 
 def test_policies_and_settings_are_managed_without_keys(hub, owner):

@@ -48,8 +48,8 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     modules = [device.add_module("camera") for device in create_fleet(hub, "edge")]
     roll_out(hub, "edge", {"modulesContent": {"camera": {"properties.desired": {"zoom": 2}}}})
     until(lambda: count_desired(hub, modules, "zoom") == 5, "the deployment")
-    owner.open("jobs")
-    owner.click("Edit cool")
+    owner.open("rollout?id=cool")
+    owner.click("Edit…")
     for condition, effect in [
         ("tags.flete = 'cool'", "This applies to 0 devices now. This removes firmware, setpoint from 5 devices."),
         ("fleet:cool OR site:oslo", "such as tags.fleet = 'cool'"),
@@ -67,20 +67,21 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     until_applied(hub, "cool", 3)
     assert count_desired(hub, devices, "firmware") == 3
 
-    owner.sees("tags.site = 'lyon'", "Rollouts")
-    owner.click("Delete cool")
+    owner.sees("tags.site = 'lyon'", "Rules")
+    owner.click("Delete…")
     owner.sees("This removes firmware, setpoint from 3 devices. Earlier values do not return", "dialog")
     owner.check("delete-rollout")
     delete_by_name(owner, "cool")
     until_applied(hub, "cool", 0)
     assert count_desired(hub, devices, "firmware") == count_desired(hub, devices, "setpoint") == 0
 
-    owner.click("Edit edge")
+    owner.click("edge", "link")
+    owner.click("Edit…")
     owner.fill("Priority", "7")
     owner.click("Save")
     owner.sees("This applies to 5 devices now. It can replace their modules.", "dialog")
     owner.click("Cancel")
-    owner.click("Delete edge")
+    owner.click("Delete…")
     owner.sees("The deployment ends on 5 devices. Its modules stay", "dialog")
     delete_by_name(owner, "edge")
     until_applied(hub, "edge", 0)

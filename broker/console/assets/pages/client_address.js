@@ -1,10 +1,11 @@
 // One IP address: which clients have connected from it, and which were refused.
 
 import { call } from "../parts/api.js";
-import { crumbs, deviceLink, head, recordList, state, whenLoaded } from "../parts/controls.js";
+import { button, crumbs, deviceLink, head, recordList, section, state, whenLoaded } from "../parts/controls.js";
 import { capital, clock, command, count, number, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address } from "../parts/state.js";
+import { connectionsView, listConnections } from "./connections.js";
 
 const ENTRIES_MAX = 100;
 
@@ -16,6 +17,7 @@ export function clientAddress(visit) {
     (signal) => call("GET", "/deviceLog", { query: { address: ip, top: ENTRIES_MAX }, signal }),
     5,
   );
+  const open = listConnections(visit, ip);
   const row = (/** @type {any} */ it) => ({
     cells: [
       it.deviceId ? deviceLink(it.deviceId, true) : "Unidentified client",
@@ -29,20 +31,29 @@ export function clientAddress(visit) {
     return [
       head(
         [devices ? count(devices, "device") : "No known device", " recently used ", h("span.mono", ip), "."],
-        `The page shows the last ${ENTRIES_MAX} entries of the device log, so a device that connected long ago can be missing.`,
+        `This counts the last ${ENTRIES_MAX} entries of the device log. Open connections are listed however old they are.`,
       ),
-      recordList(
-        "Log",
-        ["Client", "Event", ">Times", ">Last"],
-        entries.toReversed().map(row),
-        "The running nodes have no entry for this address.",
+      section(
+        "Open connections",
+        button("Refresh", visit.refresh, { style: "small", command: command("connection list", [], { address: ip }) }),
+        connectionsView(open, visit.refresh),
+      ),
+      section(
+        "Device log",
+        null,
+        recordList(
+          "Log",
+          ["Client", "Event", ">Times", ">Last"],
+          entries.toReversed().map(row),
+          "The running nodes have no entry for this address.",
+        ),
       ),
     ];
   };
   return {
     title: ip,
-    parent: address("devices"),
+    parent: address("connections"),
     command: () => command("device log", [], { address: ip }),
-    view: () => [crumbs([["Devices", address("devices")]], ip), whenLoaded(log, logView)],
+    view: () => [crumbs([["Connections", address("connections")]], ip), whenLoaded(log, logView)],
   };
 }

@@ -32,7 +32,7 @@ import {
 import { h } from "../parts/render.js";
 import { oneOf } from "../parts/search.js";
 import { address, hasRole, now, redraw } from "../parts/state.js";
-import { compareProperties, leaves } from "../parts/twin.js";
+import { compareProperties, findRollouts, leaves } from "../parts/twin.js";
 import { changeStatus, disconnect } from "./bulk.js";
 import { deviceChart } from "./device_chart.js";
 import {
@@ -41,6 +41,7 @@ import {
   deleteModule,
   editTwin,
   purgeQueue,
+  readControlled,
   renewKeys,
   sendMessage,
   showConnectionString,
@@ -48,7 +49,7 @@ import {
 } from "./device_forms.js";
 import { Stream } from "./stream.js";
 
-const PROTOCOLS = {
+export const PROTOCOLS = {
   mqtt: "MQTT",
   "mqtt-plain": "MQTT without TLS",
   "mqtt-ws": "MQTT and WebSocket",
@@ -83,13 +84,14 @@ export function device(visit) {
     const modules = visit.poll(get(path`/devices/${id}/modules`), 10);
     if (!hasRole("operator")) return { modules };
     const twin = visit.poll(get(twinPath(id, module)), 5);
+    const controlled = visit.poll((signal) => readControlled(id, module, signal), 5);
     const queue = visit.poll(get(path`/devices/${id}/commands`), 5);
     const trouble = visit.poll((signal) => runQuery(`SELECT trouble FROM devices WHERE ${oneOf([id])}`, { signal }), 3);
     const chart = deviceChart(visit, id);
     const onEntry = (/** @type {string} */ kind) =>
       ({ telemetry: chart, reported: twin, desired: twin, command: queue, settlement: queue })[kind]?.refresh();
     const stream = new Stream(visit, id, log, onEntry);
-    return { modules, twin, queue, trouble, chart, stream, method: methodForm(id, module) };
+    return { modules, twin, controlled, queue, trouble, chart, stream, method: methodForm(id, module) };
   };
   const refresh = () => identity.refresh();
   const edit = () => parts?.twin?.data && editTwin(parts.twin.data, () => parts.twin.refresh());
@@ -151,7 +153,7 @@ export function device(visit) {
           : h("div", logView(log), needsRole("operator", "Messages, the twin and methods need")),
         h(
           "div",
-          parts.twin && [twinView(visit, parts.twin, edit), parts.method(), queueView(id, parts.queue)],
+          parts.twin && [twinView(visit, parts, edit), parts.method(), queueView(id, parts.queue)],
           modulesView(id, module, parts.modules),
         ),
       ),
@@ -239,11 +241,13 @@ function logView(log) {
   );
 }
 
-/** @param {import("../parts/state.js").Visit} visit @param {import("../parts/state.js").Resource} twin @param {() => void} edit */
-function twinView(visit, twin, edit) {
+/** @param {import("../parts/state.js").Visit} visit @param {Record<string, import("../parts/state.js").Resource>} parts @param {() => void} edit */
+function twinView(visit, { twin, controlled }, edit) {
   const { id, module, twin: form = "table" } = visit.params;
   const value = (/** @type {string} */ json) =>
     json === undefined ? h("span.quiet", "–") : h("code.cut", colored(json));
+  const rolloutMark = (/** @type {string} */ name) =>
+    h("small.wrap", "rollout ", h("a.link", { href: address("rollout", { id: name }) }, name));
   const tableView = (/** @type {any} */ data) => {
     const rows = compareProperties(data);
     return [
@@ -256,9 +260,12 @@ function twinView(visit, twin, edit) {
             key: it.path,
             class: it.differs ? "differs" : null,
             cells: [
-              h("code.cut", visible(it.path)),
+              [
+                h("code.cut", visible(it.path)),
+                it.desired && findRollouts(controlled.data ?? {}, it.path).map(rolloutMark),
+              ],
               value(it.desired),
-              value(it.reported),
+              it.reported === undefined ? h("span.quiet", "not reported") : value(it.reported),
               it.differs && (it.since ? clock(it.since) : "differs"),
             ],
           })),

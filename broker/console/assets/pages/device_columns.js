@@ -119,15 +119,18 @@ export function exportDevices(results, total) {
     ...listColumns(results).flatMap((it) => it.paths),
     results.sort.replace(/^-/, "") || "deviceId",
   ]);
-  const columns = [...paths].map((path) => (path.includes(".") ? `${path} AS[[${toName(path)}]]` : path));
+  const columns = [...paths].map((path) => (path.includes(".") ? `${path} AS [[${toName(path)}]]` : path));
   const query = `SELECT ${columns.join(", ")} FROM devices${results.where()}`;
   exportCsv({ query, noun: "device", total, sort: toName(results.sort) });
 }
 
 /** @param {any} twin */
 function twinState(twin) {
-  const pending = compareProperties(twin).filter(({ differs }) => differs).length;
-  return pending ? h("span.warn-text", `${count(pending, "change")} pending`) : h("span.quiet", "in sync");
+  const wanted = compareProperties(twin).filter(({ desired }) => desired !== undefined);
+  const pending = wanted.filter(({ differs }) => differs).length;
+  if (pending) return h("span.warn-text", `${count(pending, "change")} pending`);
+  const isSilent = wanted.length > 0 && wanted.every(({ reported }) => reported === undefined);
+  return h("span.quiet", isSilent ? "not reported" : "in sync");
 }
 
 /** @param {any} twin */

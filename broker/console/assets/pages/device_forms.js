@@ -1,13 +1,21 @@
 // The dialogs about one device.
 
-import { call, countRows, ifMatch, path, runQuery } from "../parts/api.js";
+import { call, countRows, ifMatch, path, readOptional, runQuery } from "../parts/api.js";
 import { snippet } from "../parts/controls.js";
-import { confirmDeletion, openDialog, openForm, readJson, readLines, readProperties } from "../parts/dialog.js";
+import {
+  confirmDeletion,
+  openDialog,
+  openForm,
+  questioner,
+  readJson,
+  readLines,
+  readProperties,
+} from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { literal } from "../parts/search.js";
 import { address, app, go } from "../parts/state.js";
-import { content, createPatch } from "../parts/twin.js";
+import { content, createPatch, findRollouts, leaves } from "../parts/twin.js";
 
 const TYPES = {
   sas: "Keys that the hub generates",
@@ -198,8 +206,26 @@ export function deleteModule(id, module) {
   });
 }
 
+/** The desired properties that rollouts set, each with its rollout. @param {string} id @param {string} module @param {AbortSignal} signal */
+export async function readControlled(id, module, signal) {
+  const url = module ? path`/twins/${id}/modules/${module}/rollouts` : path`/twins/${id}/rollouts`;
+  // A node of version 0.1 does not have this operation.
+  return (await readOptional(url, signal))?.properties ?? {};
+}
+
+/** @param {Record<string, string>} controlled @param {any} patch of the desired properties */
+function describeControlled(controlled, patch) {
+  const found = [...leaves(patch).keys()].flatMap((name) =>
+    findRollouts(controlled, name).map((id) => `The rollout \`${id}\` controls \`${name}\`.`),
+  );
+  return found.length
+    ? `${found.join(" ")} The device can receive your change, but the hub undoes it at once. To keep it, take the device out of the rollout's condition first.`
+    : "";
+}
+
 /** Sends only what the person has changed, so it does not undo the changes of others. @param {any} twin @param {() => void} onDone */
 export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
+  const ask = questioner();
   const before = { desired: content(properties.desired), tags: content(tags) };
   const diff = (/** @type {any} */ values) => ({
     desired: createPatch(before.desired, readJson("The desired properties", values.desired) ?? {}),
@@ -233,9 +259,10 @@ export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
     ],
     submit: "Save",
     command: (values) => command("twin update", [deviceId], { module: moduleId, ...describe(values) }),
-    run: async (values) => {
+    run: async (values, { signal }) => {
       const { desired, tags } = diff(values);
       if (!desired && !tags) return "Nothing was changed.";
+      if (desired) ask(describeControlled(await readControlled(deviceId, moduleId, signal), desired));
       await call("PATCH", twinPath(deviceId, moduleId), { body: { tags, properties: desired && { desired } } });
       onDone();
       return "The twin is saved.";

@@ -6,6 +6,7 @@ import { command, count } from "../parts/format.js";
 import { address, go, now } from "../parts/state.js";
 import { describeAllChildren } from "./device_forms.js";
 import { describeJob } from "./rollout_effects.js";
+import { checkSyntax } from "./rollout_effects.js";
 
 /** @typedef {import("../parts/dialog.js").Field} Field */
 
@@ -75,16 +76,6 @@ const WHERE = {
   hint: "A condition such as tags.site = 'lyon', or * for all",
 };
 
-/** Explains the forms of the search box, which the hub would refuse or misread. @param {string} condition */
-function checkSyntax(condition) {
-  const bare = condition.replace(/'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|\[\[.*?\]\]/g, "''");
-  const [, name, value] = bare.match(/(?:tags\.)?([\w.]+):(\S+)/) ?? [];
-  const date = bare.match(/\d{4}-\d\d-\d\d\S*/);
-  if (date) throw new Error(`Put quotes around the date: \`'${date[0]}'\`.`);
-  if (name)
-    throw new Error(`This field needs a condition of the query language, such as \`tags.${name} = '${value}'\`.`);
-  if (/^\s*(select|where)\s/i.test(bare)) throw new Error("This field needs only the condition that follows `WHERE`.");
-}
 
 /** @param {any} job */
 export function findKind({ type }) {

@@ -2,10 +2,11 @@
 
 import { call } from "../parts/api.js";
 import { chart } from "../parts/chart.js";
-import { head, section, segmented, state, table, whenLoaded } from "../parts/controls.js";
-import { ago, capital, clock, count, duration, number, sentence, visible, word } from "../parts/format.js";
+import { head, section, segmented, state, whenLoaded } from "../parts/controls.js";
+import { clock, duration, number, sentence, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, app, now } from "../parts/state.js";
+import { recentChangesView } from "./changes.js";
 import { destinationsView } from "./destinations.js";
 import { firstMinute } from "./first_minute.js";
 import { describeEvent } from "./nodes.js";
@@ -13,20 +14,6 @@ import { outage } from "./outage.js";
 import { problemButton } from "./problem_places.js";
 import { pollTroubles, troubleTotalsView } from "./troubles.js";
 
-const VERBS = {
-  put: "saved",
-  patch: "changed",
-  delete: "deleted",
-  regenerate: "renewed",
-  renew: "renewed",
-  drain: "drained",
-  undrain: "undrained",
-  transfer: "moved",
-  begin: "began",
-  create: "created",
-  cancel: "canceled",
-  reset: "reset",
-};
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function overview(visit) {
@@ -59,7 +46,7 @@ export function overview(visit) {
           h("a.link", { href: address("routes") }, "Routes"),
           destinationsView(status.destinations),
         ),
-        section("Changes", null, changesView(status.changes)),
+        section("Changes", h("a.link", { href: address("changes") }, "All changes"), recentChangesView(status.changes)),
       ),
       section(
         "Recent problems of clients",
@@ -130,26 +117,6 @@ function listFigures({ figures, devices }, history) {
   return rows.filter(Boolean).map((row) => ({ ...row, value: figures[row.name] }));
 }
 
-/** @param {any[]} changes */
-function changesView(changes) {
-  if (!changes.length) return h("p.empty", "Nobody has changed the hub since its nodes started.");
-  return h(
-    "ul.changes",
-    changes.slice(0, 6).map(({ time, operation, ids, person, subject: account, policy }) => {
-      const [verb, ...subject] = operation.replace("routing_part", "route_or_endpoint").split("_");
-      const text = capital([VERBS[verb] ?? verb, ...subject].join(" "));
-      return h(
-        "li",
-        h("time", clock(time)),
-        h(
-          "div",
-          h("strong", text, " ", h("code", visible(ids))),
-          h("small", person ? visible(person === account ? person : `${person} (${account})`) : `policy ${policy}`),
-        ),
-      );
-    }),
-  );
-}
 
 /** A node that stops cannot report the end of its connections, and its log ends with it. @param {any} status */
 function lossesView({ events, cluster }) {

@@ -7,8 +7,19 @@ const DESIRED = "properties.desired";
 /** The most properties that a sentence names. */
 const NAMES_MAX = 8;
 
+/** Explains the forms of the search box, which the hub would refuse or misread. @param {string} condition */
+export function checkSyntax(condition) {
+  const bare = condition.replace(/'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|\[\[.*?\]\]/g, "''");
+  const [, name, value] = bare.match(/(?:tags\.)?([\w.]+):(\S+)/) ?? [];
+  const date = bare.match(/\d{4}-\d\d-\d\d\S*/);
+  if (date) throw new Error(`Put quotes around the date: \`'${date[0]}'\`.`);
+  if (name)
+    throw new Error(`This field needs a condition of the query language, such as \`tags.${name} = '${value}'\`.`);
+  if (/^\s*(select|where)\s/i.test(bare)) throw new Error("This field needs only the condition that follows `WHERE`.");
+}
+
 /** The twins that the condition of a rollout or job selects. @param {string} text */
-function readTarget(text, isOfModules = false) {
+export function readTarget(text, isOfModules = false) {
   const [, from, modules, rest] = text.trim().match(/^(from\s+devices(\.modules)?(?:\s+where)?(?:\s+|$))?(.*)$/is);
   const condition = rest === "*" || (from && !rest) ? "true" : rest || "false";
   return modules || isOfModules
@@ -24,7 +35,7 @@ export async function describeJob(text, signal) {
 
 /** @param {any} before null for a new rollout @param {any} after null if it is deleted, else with the same content @param {AbortSignal} signal */
 export async function describeRollout(before, after, signal) {
-  const { content } = before ?? after;
+  const { content, plan } = before ?? after;
   const [old, next] = [before, after].map((it) =>
     readTarget(it?.targetCondition ?? "", Boolean(content.moduleContent)),
   );
@@ -41,12 +52,24 @@ export async function describeRollout(before, after, signal) {
     names.slice(0, NAMES_MAX).join(", ") + (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : "");
   const isBase = isBaseDeployment(content);
   const isLosing = applied > staying || !after;
+  if (plan && !after && !applied) return "No twin has its values, so no device changes.";
   return [
     after && `This applies to ${count(targeted, next.noun)} now.`,
+    plan &&
+      !before &&
+      targeted > 0 &&
+      `The first stage updates ${count(Math.ceil((targeted * plan.stages[0]) / 100), next.noun)}. The rollout halts above ${plan.maxFailedPercent} % failed.`,
+    plan &&
+      before &&
+      after &&
+      targeted > staying &&
+      "Stages that have begun do not repeat: their share of any new devices gets the values at once.",
     after && isBase && targeted > 0 && "It can replace their modules.",
     isLosing &&
       named &&
-      `This removes ${named} from ${leaving}. Earlier values do not return, unless another rollout sets them.`,
+      (plan
+        ? `This takes ${named} back from ${leaving}. Each twin gets its earlier value, or that of another rollout, so devices can return to old firmware. A twin that had no value loses the property.`
+        : `This removes ${named} from ${leaving}. Earlier values do not return, unless another rollout sets them.`),
     isLosing && isBase && `The deployment ends on ${leaving}. Its modules stay until another deployment applies.`,
   ]
     .filter(Boolean)

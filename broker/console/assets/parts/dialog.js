@@ -78,6 +78,8 @@ export function openForm({ title, text, effect, fields = [], submit, isDangerous
         return announce(result);
       }
       report("");
+      // In a long form, the message and the buttons can be out of sight.
+      if (error) document.querySelector("dialog[open] footer")?.scrollIntoView({ block: "nearest" });
       if (result) /** @type {HTMLElement} */ (document.querySelector("dialog[open] button"))?.focus();
     };
     if (result) return h("div.form", h("h2", title), result, h("footer", button("Close", close, { style: "primary" })));

@@ -84,7 +84,7 @@ export function openFinder(commands) {
         draw();
         if (text.length < NAME_CHARS_MIN) return;
         const hasResult = found.length > 0 || matching(commands).length > 0;
-        const loading = SOURCES.filter(({ role, isCostly }) => hasRole(role) && !(isCostly && hasResult)).map(load);
+        const loading = SOURCES.filter(({ role }) => hasRole(role)).map(load);
         if (!hasResult) await Promise.race([Promise.all(loading), sleep(PATIENCE_MS, signal)]);
       };
       const oninput = (/** @type {any} */ event) => {
@@ -141,7 +141,7 @@ export function openFinder(commands) {
 }
 
 /** The IP address in a text, without the port that logs often add. @param {string} text */
-function readIpAddress(text) {
+export function readIpAddress(text) {
   const v4 = text.match(/^(\d+(?:\.\d+){3})(?::\d+)?$/)?.[1];
   const v6 = text.replace(/^\[|](:\d+)?$/g, "");
   return URL.canParse(`http://${v4 ?? `[${v6}]`}`) ? (v4 ?? v6) : null;

@@ -9,8 +9,7 @@ const NAMES_MAX = 200;
 
 /**
  * `list` runs at most once each time the finder is open. A result is found by its `label` and its further `words`.
- * A source that `isCostly` is asked only if no device and no page matches.
- * @type {{note: string, role: string, isCostly?: boolean, list: (signal: AbortSignal) => Promise<any[]>,
+ * @type {{note: string, role: string, list: (signal: AbortSignal) => Promise<any[]>,
  *   result: (item: any) => {label: string, href: string, words?: string}}[]}
  */
 export const SOURCES = [
@@ -38,10 +37,8 @@ export const SOURCES = [
   {
     note: "rollout",
     role: "operator",
-    // The hub counts the targets of each rollout for this list, which can read all devices.
-    isCostly: true,
-    list: (signal) => call("GET", "/configurations", { query: { top: 100 }, signal }),
-    result: ({ id }) => ({ label: id, href: address("jobs") }),
+    list: (signal) => call("GET", "/rollouts", { query: { count: "false" }, signal }),
+    result: ({ configuration: { id } }) => ({ label: id, href: address("rollout", { id }) }),
   },
   {
     note: "job",

@@ -1,6 +1,6 @@
 // Lists of any length, one page at a time.
 
-import { readRows } from "./api.js";
+import { call, readRows } from "./api.js";
 import { button, whenLoaded } from "./controls.js";
 import { number } from "./format.js";
 import { h } from "./render.js";
@@ -14,12 +14,41 @@ const RELOAD_SECONDS = 5;
  * @param {import("./state.js").Visit} visit @param {string} method @param {string} url
  */
 export function pagedList(visit, method, url) {
+  return pagedRows(visit, (page) => readRows(method, url, page));
+}
+
+/**
+ * The same for a response with its rows in `member`, and a `continuation`. It can be empty although more follow.
+ * @param {import("./state.js").Visit} visit @param {string} url @param {string} member @param {Record<string, any>} query @param {number} [seconds]
+ */
+export function continuedList(visit, url, member, query, seconds) {
+  const read = async ({ size, next, signal }) => {
+    const rows = [];
+    do {
+      const page = await call("GET", url, { query: { ...query, top: size - rows.length, continuation: next }, signal });
+      rows.push(...page[member]);
+      next = page.continuation;
+    } while (next && rows.length < size);
+    return { rows, next };
+  };
+  return pagedRows(visit, read, seconds);
+}
+
+/**
+ * @param {import("./state.js").Visit} visit
+ * @param {(page: {size: number, next: string | null, signal: AbortSignal}) => Promise<{rows: any[], next: string | null}>} read
+ * @param {number} seconds between reloads; Infinity for a list that is costly to read
+ */
+export function pagedRows(visit, read, seconds = RELOAD_SECONDS) {
+  let first;
   /** The tokens of all pages up to the wanted one, because the hub only pages forward. */
   let wanted = [null];
   const resource = visit.poll(async (signal) => {
     const starts = wanted;
-    return { starts, ...(await readRows(method, url, { size: PAGE_ROWS, next: starts.at(-1), signal })) };
-  }, RELOAD_SECONDS);
+    const page = await read({ size: PAGE_ROWS, next: starts.at(-1), signal });
+    if (starts.length === 1) first = page.rows[0];
+    return { starts, ...page };
+  }, seconds);
   // The buttons stay on the first and the last page, so that they keep the focus.
   const turnButton = (/** @type {string} */ label, /** @type {string[]} */ starts, /** @type {string} */ reason) => {
     const turn = () => {
@@ -43,6 +72,10 @@ export function pagedList(visit, method, url) {
     );
   };
   return {
+    /** The first row of the first page. */
+    get first() {
+      return first;
+    },
     /** The number of rows, if they all fit on the first page. @returns {number | undefined} */
     get total() {
       const page = resource.data;

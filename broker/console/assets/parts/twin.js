@@ -25,7 +25,7 @@ export function valueAt(json, path) {
   return names.reduce((value, name) => (isObject(value) && Object.hasOwn(value, name) ? value[name] : undefined), json);
 }
 
-/** Desired and reported properties side by side. Those that the device has not confirmed come first. @param {any} twin */
+/** Desired and reported properties side by side. Those that the device reports with another value come first. @param {any} twin */
 export function compareProperties({ properties }) {
   const desired = leaves(properties?.desired);
   const reported = leaves(properties?.reported);
@@ -33,10 +33,23 @@ export function compareProperties({ properties }) {
     // IoT Plug and Play confirms a property with {"value": …, "ac": 200}.
     const confirmed = reported.get(path) ?? reported.get(`${path}.value`);
     const since = valueAt(properties.desired?.$metadata, `${path}.$lastUpdated`);
-    const differs = desired.has(path) && desired.get(path) !== confirmed;
+    // Devices do not report everything, such as the URL of their firmware.
+    const differs = desired.has(path) && confirmed !== undefined && desired.get(path) !== confirmed;
     return { path, desired: desired.get(path), reported: confirmed, differs, since };
   });
   return rows.sort((a, b) => Number(b.differs) - Number(a.differs));
+}
+
+/** The rollouts that set a property, or one above or below it. @param {Record<string, string>} controlled by path @param {string} path */
+export function findRollouts(controlled, path) {
+  const overlaps = (/** @type {string} */ other) => `${path}.`.startsWith(`${other}.`) || other.startsWith(`${path}.`);
+  return [
+    ...new Set(
+      Object.keys(controlled)
+        .filter(overlaps)
+        .map((other) => controlled[other]),
+    ),
+  ];
 }
 
 /** The merge patch that turns `before` into `after`, or undefined if they are equal. @param {any} before @param {any} after */
