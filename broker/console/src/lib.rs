@@ -25,6 +25,9 @@ use files::FILES;
 /// The path of the first page. All other pages and files are below it.
 pub const HOME: &str = "/console/";
 
+/// The start of the paths of all files.
+pub const ASSETS: &str = "/console/assets/";
+
 /// A hash of all files. It is part of their paths, so browsers can keep them until the hub is upgraded.
 static VERSION: LazyLock<String> = LazyLock::new(|| {
     let mut hasher = DefaultHasher::new();
@@ -53,7 +56,7 @@ pub fn is_console(path: &str) -> bool {
 
 /// Answers a GET request for a path of the console: with a file, or else with the page, which shows the view for its address.
 pub fn respond(head: &Parts, server: Server) -> Response<Bytes> {
-    let asset = head.uri.path().strip_prefix("/console/assets/");
+    let asset = head.uri.path().strip_prefix(ASSETS);
     let mut response = match asset.map(|path| path.split_once('/').unwrap_or_default()) {
         Some((version, name)) => respond_with_file(head, version, name),
         None => respond_with_page(server),

@@ -57,6 +57,8 @@ const LOGIN_TIME_FAIR: Duration = Duration::from_secs(2);
 const LOGIN_TIME_EXTRA: Duration = Duration::from_secs(2);
 /// HTTP requests that one connection may send before one of them is authenticated.
 const ANONYMOUS_REQUESTS_MAX: u32 = 100;
+/// This many files of the console count as one request. A browser that does not trust the certificate loads them all for each page.
+const FILES_PER_REQUEST: u32 = 10;
 /// Lifetime of a connection for provisioning. A throttled device can wait for its retry, which takes up to 5 minutes.
 const ENROLLED_TIME_MAX: Duration = Duration::from_secs(600);
 /// Connections of the admin listener that are not probes. Scrapers need a few.
@@ -447,9 +449,19 @@ impl Login {
 
     /// Counts an HTTP request. Closes the connection if it sent too many requests before its login.
     pub fn request(&self) {
+        self.count_request(FILES_PER_REQUEST);
+    }
+
+    /// Like [`Self::request`], for a file of the console.
+    pub fn request_file(&self) {
+        self.count_request(1);
+    }
+
+    fn count_request(&self, weight: u32) {
         let Some(entry) = &self.0 else { return };
         if entry.identity.load(Ordering::Relaxed) == PENDING
-            && entry.requests.fetch_add(1, Ordering::Relaxed) >= ANONYMOUS_REQUESTS_MAX
+            && entry.requests.fetch_add(weight, Ordering::Relaxed)
+                >= ANONYMOUS_REQUESTS_MAX * FILES_PER_REQUEST
         {
             entry.gate.ledger.lock().displace(entry.number);
         }

@@ -234,7 +234,11 @@ async fn respond(
     pending_upgrade: &Mutex<PendingUpgrade>,
     detached: Arc<Semaphore>,
 ) -> Outgoing {
-    context.login.request();
+    if request.uri().path().starts_with(ironhub_console::ASSETS) && !blob::http::handles(&request) {
+        context.login.request_file();
+    } else {
+        context.login.request();
+    }
     let is_http_1 = request.version() < Version::HTTP_2;
     let is_head = request.method() == Method::HEAD;
     let endpoint = context.blob.as_ref().map(|storage| storage.endpoint());
