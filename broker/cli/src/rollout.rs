@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use ironhub_client::{RestClient, retry};
 use ironhub_domain::configuration::Content;
 use ironhub_domain::configuration::rollout::{RolloutCounts, RolloutState};
-use ironhub_domain::configuration::view::RolloutView;
+use ironhub_domain::configuration::view::{ConfigurationView, RolloutView};
 use serde_json::json;
 
 use super::configuration::{
@@ -154,15 +154,22 @@ async fn describe_advance(rest: &RestClient, id: &str) -> Effect {
 
 async fn list_devices(args: &DevicesArgs) -> Result<(), CommandError> {
     let ShowArgs { id, connection } = &args.rollout;
-    let content = connection.rest()?.rollout(id).await?.configuration.content;
+    let ConfigurationView { content, plan, .. } =
+        connection.rest()?.rollout(id).await?.configuration;
     let (ids, source) = match content {
         Content::Module(_) => ("deviceId, moduleId", "devices.modules"),
         _ => ("deviceId", "devices"),
     };
     let first = content.object().keys().find_map(|path| path.split('.').nth(2));
-    let reported = first
-        .map(|name| format!(", properties.reported.[[{name}]] AS reported"))
-        .unwrap_or_default();
+    let failed_when = plan.and_then(|plan| plan.failed_when).unwrap_or_default();
+    let failure = failed_when
+        .split_once("properties.reported.")
+        .and_then(|(_, rest)| rest.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+    let failure = failure.filter(|name| !name.is_empty() && Some(*name) != first);
+    let reported =
+        String::from_iter([(first, "reported"), (failure, "failure")].into_iter().filter_map(
+            |(name, column)| Some(format!(", properties.reported.[[{}]] AS {column}", name?)),
+        ));
     let state = format!("rollouts.[[{id}]].state");
     let condition = args
         .state
@@ -215,7 +222,16 @@ fn print(rollout: &RolloutView, json: bool) -> Result<(), CommandError> {
         return print_json(rollout);
     }
     let configuration = &rollout.configuration;
+    let empty = rollout
+        .devices
+        .filter(|devices| rollout.state == RolloutState::Running && devices.reached() == 0);
     let next = match (rollout.stage_end_time, rollout.devices_needed) {
+        _ if empty.is_some_and(|devices| devices.targeted() == 0) => {
+            "not before a device meets the condition".into()
+        }
+        _ if empty.is_some_and(|devices| devices.overridden > 0) => {
+            "not while other rollouts override its devices; raise --priority".into()
+        }
         (Some(time), _) => time.iso8601(),
         (None, Some(needed @ 1..)) => format!("after {}", count(needed, "more device")),
         (None, _) => String::new(),

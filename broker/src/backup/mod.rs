@@ -39,6 +39,7 @@ perhaps AWS_ENDPOINT), or to a container of Azure Blob Storage:
   ironhub backup create s3://backups/ironhub/
   ironhub backup create 'https://account.blob.core.windows.net/backups?sv=...&sig=...'
 
+`ironhub status` shows the time of the last backup, and `ironhub changes --kind backup` all of them.
 A backup contains all keys of the hub and its devices. Encrypt it, or guard it like the hub.";
 
 const VERIFY_EXAMPLES: &str = "\

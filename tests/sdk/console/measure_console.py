@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from browser import chromium, json_message, new_person, sdk_device  # noqa: F401
+from commands import ironhub
 
 HUB_PARTITIONS = 32
 DEVICES = int(os.environ.get("DEVICES", "1000000"))
@@ -24,16 +25,27 @@ PAGES = [
     ("devices?q=serial:n1234", ROWS),
     ("devices?q=firmware<4.3", ROWS),
     ("devices?q=*01234", ROWS),
+    ("devices?q=is:refused", ".empty"),
+    ("devices?q=site:s7&sort=-lastActivityTime", ROWS),
+    ("devices?sort=-lastActivityTime", ROWS),
+    ("devices?tab=troubles", "main h1"),
+    ("devices?tab=senders", "main h1"),
     ("device?id=watched", ".stream li"),
     ("messages", ROWS),
     ("messages?id=m-1", ROWS),
     ("event-logs", ROWS),
     ("routes", ROWS),
+    ("event-logs", ROWS),
+    ("connections", ROWS),
+    ("changes", ROWS),
+    ("hub?tab=keys", ROWS),
     ("jobs", ".empty"),
     ("cluster", ".cells"),
     ("access", ROWS),
     ("settings", ".settings li"),
 ]
+# These follow the start of a rollout to all devices.
+ROLLOUT_PAGES = [("rollouts", ROWS), ("rollout?id=firmware", ROWS), ("", ".pulse")]
 
 
 def create_devices(hub):
@@ -63,13 +75,17 @@ def test_pages_are_usable_within_a_second_or_show_progress(hub, new_person):
     slow = []
     with sdk_device(hub.device("watched")) as client:
         client.send_message(json_message("{}", "m-1"))
-        print(f"\n{DEVICES:,} devices; seconds from the request for the page\n{'page':28} progress or result   result")
-        for path, result in PAGES:
+        print(f"\n{DEVICES:,} devices; seconds from the request for the page\n{'page':42} progress or result   result")
+        for path, result in PAGES + ROLLOUT_PAGES:
+            if path == "rollouts":
+                ironhub(
+                    hub, "rollout", "create", "firmware", "--where=*", '--desired={"firmware":"5"}', "--stages=1,100"
+                )
             start = time.monotonic()
             person.open(path)
             person.page.locator(f"main .waiting, {result}").first.wait_for()
             first = time.monotonic() - start
             person.page.locator(result).first.wait_for(timeout=300_000)
-            print(f"/{path:27} {first:18.2f} {time.monotonic() - start:8.2f}")
+            print(f"/{path:41} {first:18.2f} {time.monotonic() - start:8.2f}")
             slow += [path] * (first > 3 * LIMIT_SECONDS)
     assert not slow

@@ -35,7 +35,10 @@ def test_take_picture(hub, new_person, webhook):
         for group in ("$Default", "billing"):
             start(f"events --consumer-group {group}")
         for site, (count, interval) in SITES.items():
-            start(f"device simulate --create --quiet --prefix cooler-{site}- --count {count} --interval {interval}" ' --body {"temperature":{random}}')
+            start(
+                f"device simulate --create --quiet --prefix cooler-{site}- --count {count} --interval {interval}"
+                ' --body {"temperature":{random}}'
+            )
             time.sleep(CHART_SECONDS / 20)
         start('rollout create firmware-4.3 --where * --desired {"firmware":"4.3.0"} --stages 1,10,100 --stage-delay 2m')
         for number in range(1, 8):

@@ -18,6 +18,7 @@ LONGEST = [
     "test_backup.py",
     "test_console_devices.py",
     "test_console_hub.py",
+    "test_console_fleet.py",
     "test_raw_telemetry.py",
     "test_checkpoints.py",
     "test_kill_jobs.py",

@@ -22,6 +22,9 @@ Accept devices with derived keys, or with certificates from your authority:
   ironhub enrollment group create sensors
   ironhub enrollment group create cameras --certificate line1-ca.pem
 
+List its devices:
+  ironhub enrollment registration list --group sensors
+
 Refuse further registrations. Devices that have registered can still connect:
   ironhub enrollment group disable sensors";
 

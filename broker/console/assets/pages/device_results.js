@@ -134,7 +134,8 @@ export class Results {
         [this.rows, this.next] = [rows, page.next];
         redraw();
       } while (this.next && this.rows.length < PAGE_ROWS);
-      if (!this.sort) this.rows.sort((a, b) => (a.deviceId < b.deviceId ? -1 : 1));
+      // One sorted page of several would look as if the devices in its gaps did not match.
+      if (!this.sort && !start && !this.next) this.rows.sort((a, b) => (a.deviceId < b.deviceId ? -1 : 1));
       this.#keepCurrent(async (signal) => (this.rows = await this.#readTwins(this.rows, signal)), signal);
     }
     this.isLoading = false;

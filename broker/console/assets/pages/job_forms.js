@@ -76,7 +76,6 @@ const WHERE = {
   hint: "A condition such as tags.site = 'lyon', or * for all",
 };
 
-
 /** @param {any} job */
 export function findKind({ type }) {
   return Object.keys(KINDS).find((kind) => KINDS[kind].type === type);

@@ -14,7 +14,6 @@ import { outage } from "./outage.js";
 import { problemButton } from "./problem_places.js";
 import { pollTroubles, troubleTotalsView } from "./troubles.js";
 
-
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function overview(visit) {
   let controller, history, first, down;
@@ -116,7 +115,6 @@ function listFigures({ figures, devices }, history) {
   ];
   return rows.filter(Boolean).map((row) => ({ ...row, value: figures[row.name] }));
 }
-
 
 /** A node that stops cannot report the end of its connections, and its log ends with it. @param {any} status */
 function lossesView({ events, cluster }) {

@@ -172,10 +172,11 @@ function describeNextStep({ state: name, stage, devices, devicesNeeded, stageEnd
   const next = stage < plan.stages.length ? `Stage ${stage + 1} begins` : "The rollout completes";
   if (stageEndTime)
     return `Enough devices are done. ${next} in ${duration(Math.round((Date.parse(stageEndTime) - now()) / 1000))}, unless too many fail.`;
+  if (devices && !countTargets(devices)) return "It waits for a device that meets the condition.";
+  if (devices?.overridden && devices.done + devices.pending + devices.failed === 0)
+    return "Other rollouts override all devices of this stage, so it cannot end. Raise the priority of this one.";
   if (devicesNeeded)
     return `${next} ${plan.waitSeconds ? `${duration(plan.waitSeconds)} after` : "when"} ${count(devicesNeeded, "more device")} ${devicesNeeded === 1 ? "is" : "are"} done.`;
-  if (devices && countTargets(devices) === devices.overridden)
-    return "It waits for a device that meets the condition, and that no other rollout overrides.";
   return `${next} after the next count.`;
 }
 

@@ -9,7 +9,7 @@ import { address, announce, go } from "../parts/state.js";
 import { checkSyntax, describeRollout, isBaseDeployment } from "./rollout_effects.js";
 
 const NEW_ROLLOUT = {
-  priority: 10,
+  priority: 0,
   metrics: { queries: {} },
   plan: { stages: [1, 10, 100], maxFailedPercent: 5, waitSeconds: 0 },
 };
@@ -232,7 +232,7 @@ export function editRollout(before, onDone, targetCondition) {
   const start = before ?? { ...NEW_ROLLOUT, targetCondition };
   openForm({
     title: before ? `Edit the rollout ${before.id}` : "Create a rollout",
-    text: before && ["For other values than these, create a rollout with a higher priority.", contentView(before)],
+    text: before && ["For other values than these, create another rollout.", contentView(before)],
     fields: foldOptions(listFields(start)),
     submit: before ? "Save" : "Start rollout",
     command: (values) => {

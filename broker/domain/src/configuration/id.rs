@@ -17,7 +17,7 @@ impl ConfigurationId {
             return Ok(Self(text.into()));
         }
         refuse(format!(
-            "a configuration id must have 1 to {CONFIGURATION_ID_CHARS_MAX} ASCII characters, without upper-case \
+            "a rollout id must have 1 to {CONFIGURATION_ID_CHARS_MAX} ASCII characters, without upper-case \
              letters, spaces and & ^ [ ] {{ }} \\ | \" < > /"
         ))
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Configuration, Content};
 use crate::error::{HubError, refuse};
+use crate::query::Condition;
 use crate::time::UnixMs;
 
 /// The threshold that includes all positions.
@@ -129,6 +130,16 @@ impl RolloutPlan {
             }),
         }
     }
+}
+
+/// Whether the text of a target condition shows that it adds no targets to `old`.
+fn is_narrower(new: &str, old: &str) -> bool {
+    let (new, old) = (new.trim(), old.trim());
+    let added = new.strip_prefix(old).or_else(|| new.strip_prefix(&format!("({old})")));
+    let only_excludes = |added: &str| {
+        Condition::split(added).iter().all(|(operator, text)| *operator == "AND" || text.is_empty())
+    };
+    old == "*" || new.is_empty() || added.is_some_and(only_excludes)
 }
 
 /// Rounds up.
@@ -328,6 +339,14 @@ impl Configuration {
         }
         if plan.stages.get(..progress.stage) != stages.get(..progress.stage) {
             return refuse("stages that have begun cannot change; create another rollout");
+        }
+        if plan.stages.len() > 1
+            && progress.stage >= plan.stages.len()
+            && !is_narrower(&self.target_condition, &existing.target_condition)
+        {
+            return refuse(
+                "new targets would skip the stages; create another rollout for them. To exclude devices, write (OLD CONDITION) AND ...",
+            );
         }
         if plan.stages.len() > 1 && self.content != existing.content {
             return refuse(

@@ -37,11 +37,11 @@ pub enum HubError {
     JobFinished(String),
     #[error("too many jobs, the maximum is {max}")]
     TooManyJobs { max: usize },
-    #[error("configuration {0:?} not found")]
+    #[error("rollout {0:?} not found")]
     ConfigurationNotFound(String),
-    #[error("configuration {0:?} already exists")]
+    #[error("rollout {0:?} already exists")]
     ConfigurationAlreadyExists(String),
-    #[error("too many configurations, the maximum is {max}")]
+    #[error("too many rollouts, the maximum is {max}")]
     TooManyConfigurations { max: usize },
     /// The text names an enrollment, a registration or a linked hub.
     #[error("{0} not found")]

@@ -226,7 +226,10 @@ impl Health {
             Some(_) => HealthStatus::Unhealthy,
         };
         let failing = nodes.iter().filter(|node| !node.failing.is_empty());
-        let attempts = nodes.iter().flat_map(|node| node.attempts.values());
+        let attempts = nodes.iter().flat_map(|node| {
+            let waiting = node.backlog.iter().filter(|(_, count)| **count > 0);
+            waiting.filter_map(|(partition, _)| node.attempts.get(partition))
+        });
         let responses = nodes.iter().filter_map(|node| Some(node.response.clone()?.0));
         let expiries = nodes.iter().filter_map(|node| node.expiry);
         HealthReport {

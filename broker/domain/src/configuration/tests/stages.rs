@@ -111,3 +111,19 @@ fn an_export_keeps_the_stage_and_gives_other_hubs_no_targets() {
         ""
     );
 }
+
+#[test]
+fn after_the_last_stage_has_begun_the_targets_can_only_shrink() {
+    let mut rollout = put_rollout(None, json!({"targetCondition": "tags.a < 1"})).unwrap();
+    rollout.progress = Some(RolloutProgress { stage: 3, ..rollout.progress() });
+    for (condition, is_accepted) in [
+        ("tags.a < 1", true),
+        ("(tags.a < 1) AND (tags.b = 1 OR tags.c = 1)", true),
+        ("tags.a < 1 AND tags.b = 1 OR tags.c = 1", false),
+        ("tags.a < 10", false),
+        ("*", false),
+    ] {
+        let result = put_rollout(Some(&rollout), json!({"targetCondition": condition}));
+        assert_eq!(result.is_ok(), is_accepted, "{condition}");
+    }
+}

@@ -38,7 +38,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .at_leader()
     .doc("Cancel a running backup", OBJECT)
-    .changes(Subject::Backup, "Canceled a backup"),
+    .changes(Subject::Backup, "Ended a backup without storing it"),
 ];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {

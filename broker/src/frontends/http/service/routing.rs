@@ -145,22 +145,29 @@ async fn put_part(call: Call<'_>) -> Result<Reply, HttpError> {
     Ok(audit::describe(&sentence, created_if(is_new, with_etag(json_reply(&value), &etag))))
 }
 
+/// The check of the whole document would only say that the deleted endpoint is missing.
+fn check_unused(routing: &Routing, name: &str) -> Result<(), HubError> {
+    let is_it = |used: &String| used.eq_ignore_ascii_case(name);
+    let routes = routing.routes.iter().filter(|route| route.endpoints.iter().any(is_it));
+    let webhooks = routing.endpoints.iter().filter(|endpoint| {
+        matches!(&endpoint.kind, EndpointKind::Webhook(webhook) if webhook.dead_letters.iter().any(is_it))
+    });
+    let mut users = routes
+        .map(|route| ("route", &route.name))
+        .chain(webhooks.map(|endpoint| ("webhook", &endpoint.name)));
+    let Some((kind, user)) = users.next() else { return Ok(()) };
+    Err(HubError::InvalidArgument(format!(
+        "{kind} {user:?} uses endpoint {name:?}; change or delete the {kind} first"
+    )))
+}
+
 /// `DELETE` of one part. Undelivered events of a deleted endpoint are deleted as well.
 async fn delete_part(call: Call<'_>) -> Result<Reply, HttpError> {
     let part = part(&call);
     let condition = if_match(&call.head.headers)?;
     change_routing(call.context, condition, |routing| {
-        if let Part::Endpoint(name) = part
-            && let Some(route) = routing
-                .routes
-                .iter()
-                .find(|route| route.endpoints.iter().any(|used| used.eq_ignore_ascii_case(name)))
-        {
-            let why = format!(
-                "route {:?} uses endpoint {name:?}; change or delete the route first",
-                route.name
-            );
-            return Err(HubError::InvalidArgument(why).into());
+        if let Part::Endpoint(name) = part {
+            check_unused(routing, name)?;
         }
         if routing.remove_part(part) { Ok(()) } else { Err(not_found(part)) }
     })

@@ -210,7 +210,9 @@ fn find_failure(name: &str, health: &HealthReport, now: UnixMs) -> Option<Proble
         .as_ref()
         .filter(|_| health.health_status == HealthStatus::Unhealthy)?;
     let summary = format!("The endpoint `{name}` is failing");
-    let advice = format!("Its last error: {error}. {waiting}");
+    let advice = format!(
+        "Its last error: {error}. {waiting} `ironhub endpoint status {name}` shows the response."
+    );
     Some(Problem::new("EndpointFailing", name, &summary, &advice, health.unhealthy_since?))
 }
 
