@@ -2,8 +2,9 @@
 
 from datetime import datetime, timedelta
 
-import eventhub
 import pytest
+
+import eventhub
 from commands import ironhub, ironhub_json
 from monitoring import get, problems
 from routing import body, health, put, webhook_routing

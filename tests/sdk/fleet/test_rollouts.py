@@ -3,6 +3,7 @@
 import json
 
 import pytest
+
 from commands import first_column, ironhub, ironhub_json
 from monitoring import get, problems
 from programs import KINDS

@@ -1,13 +1,14 @@
 """Finds the devices with trouble, sorts and exports lists, and changes many devices with jobs."""
 
 import asyncio
-from pathlib import Path
 import base64
 import csv
+from pathlib import Path
 
 import pytest
 from azure.iot.device import IoTHubDeviceClient
 from azure.iot.device.exceptions import CredentialError
+
 from commands import first_column, ironhub, ironhub_json
 from monitoring import get, metric, problems
 from mqtt import Mqtt
