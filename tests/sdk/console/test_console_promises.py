@@ -48,8 +48,8 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     modules = [device.add_module("camera") for device in create_fleet(hub, "edge")]
     roll_out(hub, "edge", {"modulesContent": {"camera": {"properties.desired": {"zoom": 2}}}})
     until(lambda: count_desired(hub, modules, "zoom") == 5, "the deployment")
-    owner.open("jobs")
-    owner.click("Edit cool")
+    owner.open("rollout?id=cool")
+    owner.click("Edit…")
     for condition, effect in [
         ("tags.flete = 'cool'", "This applies to 0 devices now. This removes firmware, setpoint from 5 devices."),
         ("fleet:cool OR site:oslo", "such as tags.fleet = 'cool'"),
@@ -67,20 +67,21 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     until_applied(hub, "cool", 3)
     assert count_desired(hub, devices, "firmware") == 3
 
-    owner.sees("tags.site = 'lyon'", "Rollouts")
-    owner.click("Delete cool")
+    owner.sees("tags.site = 'lyon'", "Rules")
+    owner.click("Delete…")
     owner.sees("This removes firmware, setpoint from 3 devices. Earlier values do not return", "dialog")
     owner.check("delete-rollout")
     delete_by_name(owner, "cool")
     until_applied(hub, "cool", 0)
     assert count_desired(hub, devices, "firmware") == count_desired(hub, devices, "setpoint") == 0
 
-    owner.click("Edit edge")
+    owner.click("edge", "link")
+    owner.click("Edit…")
     owner.fill("Priority", "7")
     owner.click("Save")
     owner.sees("This applies to 5 devices now. It can replace their modules.", "dialog")
     owner.click("Cancel")
-    owner.click("Delete edge")
+    owner.click("Delete…")
     owner.sees("The deployment ends on 5 devices. Its modules stay", "dialog")
     delete_by_name(owner, "edge")
     until_applied(hub, "edge", 0)
@@ -129,11 +130,13 @@ def test_group_shows_its_devices_and_they_keep_their_identity(hub, owner):
     for device in [*devices, Enrollment(hub, "stranger").device()]:
         device.register()
     owner.expected_failures = {404}
-    owner.open("provisioning?id=sensors")
-    for name in ("Last attempts", "Registrations"):
-        expect(owner.page.get_by_role("region", name=name, exact=True).locator("tbody tr")).to_have_count(3)
+    owner.open("enrollment-group?id=sensors")
+    for name, rows in (("Last attempts", "li"), ("Registrations", "tbody tr")):
+        expect(owner.page.get_by_role("region", name=name, exact=True).locator(rows)).to_have_count(3)
+    owner.open("enrollment?id=sn-2")
     owner.click("Delete the registration sn-2")
     owner.submit("Delete")
+    owner.open("enrollment-group?id=sensors")
     owner.click("Disable sensors")
     owner.sees("The group has registered 2 devices. They keep their identity, but cannot register again", "dialog")
     owner.submit("Disable")
@@ -153,7 +156,8 @@ def test_dialogs_say_when_a_device_gets_no_further_certificate(hub, owner, tmp_p
     device = Enrollment(hub, "meters", group=True, credentialPolicyName="default").device("meter-1")
     csr = IssuedCertificate(tmp_path, device.id).csr
     device.register(csr=csr)
-    owner.open("provisioning")
+    owner.expected_failures = {404}
+    owner.open("enrollment?id=meter-1")
     owner.click("Delete the registration meter-1")
     owner.sees("can register again only after you delete the device", "dialog")
     owner.submit("Delete")
@@ -161,6 +165,7 @@ def test_dialogs_say_when_a_device_gets_no_further_certificate(hub, owner, tmp_p
     ironhub(hub, "device", "delete", device.id)
     device.register(csr=csr)
 
+    owner.open("enrollment-group?id=meters")
     owner.click("Edit meters")
     owner.scope.get_by_label("The hub signs their certificate requests").uncheck()
     owner.click("Save")
@@ -179,7 +184,7 @@ def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owne
         },
     )
     device = hub.device("siren")
-    owner.open("routes")
+    owner.open("route?id=both")
     owner.click("Edit both")
     owner.scope.get_by_label("alarms").uncheck()
     owner.click("Save")
@@ -192,7 +197,8 @@ def test_event_log_loses_its_route_and_its_receivers_only_with_consent(hub, owne
     device.until_logged("no_route", None)
     with eventhub.receiving(hub, "0", {"connection_string": routing.connection_string(hub, "alarms")}) as receiver:
         until(receiver.started.is_set, "the receiver")
-        owner.click("Delete the endpoint alarms")
+        owner.open("event-log?id=alarms")
+        owner.click("Delete the event log alarms")
         owner.sees("This disconnects 1 receiver.", "dialog")
         delete_by_name(owner, "alarms")
         receiver.wait_for_error()
@@ -208,7 +214,7 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
         },
     )
     device = hub.device("sender")
-    owner.open("routes")
+    owner.open("route?id=r")
     with sdk_device(device) as client:
         for body in ("1", "2"):
             client.send_message(json_message(body))
@@ -219,6 +225,7 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
         owner.submit("Delete")
         client.send_message(json_message("3"))
         device.until_logged("no_route", None)
+    owner.open("endpoint?id=hook")
     owner.click("Delete the endpoint hook")
     owner.sees("It has 2 waiting messages.", "dialog")
     owner.click("Cancel")
@@ -232,6 +239,8 @@ def test_dialogs_of_routes_say_which_messages_are_lost(hub, owner, webhook):
     routing.put(hub, {**document, "routes": []})
     owner.click("Delete the endpoint hook")
     owner.sees("It has 1 waiting message.", "dialog")
+    # The page may ask for the health while the endpoint is deleted.
+    owner.expected_failures = {404}
     delete_by_name(owner, "hook")
     routing.put(hub, document)
     assert routing.health(hub, "hook")["backlog"] == 0
@@ -245,7 +254,7 @@ def test_deleted_consumer_group_loses_its_receivers_and_no_message(hub, owner):
     before = eventhub.read_all(hub)
     with eventhub.receiving(hub, "0", {"group": "billing"}) as receiver:
         until(receiver.started.is_set, "the receiver")
-        owner.open("routes")
+        owner.open("event-log?id=events&group=billing")
         owner.click("Delete the consumer group billing")
         owner.sees("This disconnects 1 receiver.", "dialog")
         owner.submit("Delete")
@@ -266,7 +275,7 @@ def test_canceled_job_leaves_finished_devices_as_they_are(hub, owner):
             "cloudToDeviceMethod": {"methodName": "m", "connectTimeoutInSeconds": 300},
         }
         assert hub.registry.request("PUT", "/jobs/v2/half", job).status == 200
-        owner.open("jobs?job=half")
+        owner.open("job?id=half")
         owner.sees("1 of 2 devices succeeded", "h1")
     owner.click("Cancel job…")
     owner.submit("Cancel job")
@@ -329,9 +338,9 @@ def test_dialogs_of_settings_stop_registrations_and_delete_events(hub, owner):
     routing.put(hub, {})
     device = Enrollment(hub).device()
     device.register()
-    owner.open("settings")
+    owner.open("settings?tab=provisioning")
     owner.click("Change provisioning.enabled")
-    owner.sees("While this is false, devices cannot register: ", "dialog")
+    owner.sees("While this is off, devices cannot register: ", "dialog")
     owner.scope.get_by_role("combobox").select_option("false")
     owner.submit("Save")
     assert device.try_to_register().status >= 400
@@ -339,6 +348,7 @@ def test_dialogs_of_settings_stop_registrations_and_delete_events(hub, owner):
     sender = hub.device("talker")
     for _ in range(12):
         assert HttpsDevice(sender).request("POST", "/messages/events", bytes(200_000))[0] == 204
+    owner.click("Events", "link")
     owner.click("Change events.retention_bytes")
     owner.sees("A smaller size deletes the oldest events for good", "dialog")
     owner.scope.get_by_role("textbox").fill(str(1 << 20))

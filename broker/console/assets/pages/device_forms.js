@@ -1,13 +1,21 @@
 // The dialogs about one device.
 
-import { call, countRows, ifMatch, path, runQuery } from "../parts/api.js";
+import { call, countRows, ifMatch, path, readOptional, runQuery } from "../parts/api.js";
 import { snippet } from "../parts/controls.js";
-import { confirmDeletion, openDialog, openForm, readJson, readLines, readProperties } from "../parts/dialog.js";
+import {
+  confirmDeletion,
+  openDialog,
+  openForm,
+  questioner,
+  readJson,
+  readLines,
+  readProperties,
+} from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { literal } from "../parts/search.js";
 import { address, app, go } from "../parts/state.js";
-import { content, createPatch } from "../parts/twin.js";
+import { content, createPatch, findRollouts, leaves } from "../parts/twin.js";
 
 const TYPES = {
   sas: "Keys that the hub generates",
@@ -21,19 +29,18 @@ export function twinPath(id, module) {
 }
 
 /** @param {any} identity a device or module with its keys */
-function connectionString({ deviceId, moduleId, authentication }) {
+function connectionString({ deviceId, moduleId, authentication }, key = "primaryKey") {
   // The SDKs for C, Java and .NET refuse a host name without a dot.
   const host = app.access.hostname.toLowerCase() === "localhost" ? "127.0.0.1" : app.access.hostname;
-  const secret =
-    authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey.primaryKey}` : "x509=true";
+  const secret = authentication.type === "sas" ? `SharedAccessKey=${authentication.symmetricKey[key]}` : "x509=true";
   return `HostName=${host};DeviceId=${deviceId};${moduleId ? `ModuleId=${moduleId};` : ""}${secret}`;
 }
 
-/** @param {any} identity */
-function credentialsView(identity) {
+/** @param {any} identity @param {string} [key] */
+function credentialsView(identity, key) {
   return [
     h("p", "Give this connection string to the program of the device. Everybody who has it can act as the device."),
-    snippet(connectionString(identity), "the connection string"),
+    snippet(connectionString(identity, key), "the connection string"),
   ];
 }
 
@@ -119,24 +126,34 @@ export async function describeAllChildren(condition, signal) {
     : "";
 }
 
-/** Replaces both keys, as after a theft. @param {string} id */
+/** Replaces both keys, as after a theft, or one, so that the device can use the other meanwhile. @param {string} id */
 export function renewKeys(id) {
   const createKey = () => btoa(String.fromCharCode(...crypto.getRandomValues(new Uint8Array(32))));
   openForm({
     title: `Renew the keys of ${id}`,
-    text: "Both keys stop working, and connections with them end. Modules keep their own keys.",
+    text: "A renewed key stops working, and connections with it end. Modules keep their own keys.",
     effect: (signal) => describeChildren(id, signal),
+    fields: [
+      {
+        name: "key",
+        label: "Keys to renew",
+        type: "select",
+        options: { both: "Both keys", primary: "Only the primary key", secondary: "Only the secondary key" },
+        hint: "If you renew only one, a device that uses the other stays connected, and so do those behind it.",
+      },
+    ],
     submit: "Renew",
     isDangerous: true,
-    command: () => command("device renew-key", [id], { key: "both" }),
-    run: async () => {
+    command: ({ key }) => command("device renew-key", [id], { key }),
+    run: async ({ key }) => {
       const url = path`/devices/${id}`;
-      const device = await call("GET", url);
-      const body = {
-        ...device,
-        authentication: { type: "sas", symmetricKey: { primaryKey: createKey(), secondaryKey: createKey() } },
-      };
-      return credentialsView(await call("PUT", url, { body, query: { keys: true }, headers: ifMatch(device.etag) }));
+      const names = key === "both" ? ["primaryKey", "secondaryKey"] : [`${key}Key`];
+      const device = await call("GET", url, { query: { keys: key !== "both" } });
+      const symmetricKey = { ...device.authentication.symmetricKey };
+      for (const name of names) symmetricKey[name] = createKey();
+      const body = { ...device, authentication: { type: "sas", symmetricKey } };
+      const renewed = await call("PUT", url, { body, query: { keys: true }, headers: ifMatch(device.etag) });
+      return credentialsView(renewed, names[0]);
     },
   });
 }
@@ -189,8 +206,26 @@ export function deleteModule(id, module) {
   });
 }
 
+/** The desired properties that rollouts set, each with its rollout. @param {string} id @param {string} module @param {AbortSignal} signal */
+export async function readControlled(id, module, signal) {
+  const url = module ? path`/twins/${id}/modules/${module}/rollouts` : path`/twins/${id}/rollouts`;
+  // A node of version 0.1 does not have this operation.
+  return (await readOptional(url, signal))?.properties ?? {};
+}
+
+/** @param {Record<string, string>} controlled @param {any} patch of the desired properties */
+function describeControlled(controlled, patch) {
+  const found = [...leaves(patch).keys()].flatMap((name) =>
+    findRollouts(controlled, name).map((id) => `The rollout \`${id}\` controls \`${name}\`.`),
+  );
+  return found.length
+    ? `${found.join(" ")} The device can receive your change, but the hub undoes it at once. To keep it, take the device out of the rollout's condition first.`
+    : "";
+}
+
 /** Sends only what the person has changed, so it does not undo the changes of others. @param {any} twin @param {() => void} onDone */
 export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
+  const ask = questioner();
   const before = { desired: content(properties.desired), tags: content(tags) };
   const diff = (/** @type {any} */ values) => ({
     desired: createPatch(before.desired, readJson("The desired properties", values.desired) ?? {}),
@@ -224,9 +259,10 @@ export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
     ],
     submit: "Save",
     command: (values) => command("twin update", [deviceId], { module: moduleId, ...describe(values) }),
-    run: async (values) => {
+    run: async (values, { signal }) => {
       const { desired, tags } = diff(values);
       if (!desired && !tags) return "Nothing was changed.";
+      if (desired) ask(describeControlled(await readControlled(deviceId, moduleId, signal), desired));
       await call("PATCH", twinPath(deviceId, moduleId), { body: { tags, properties: desired && { desired } } });
       onDone();
       return "The twin is saved.";

@@ -2,39 +2,17 @@
 
 import { call } from "../parts/api.js";
 import { chart } from "../parts/chart.js";
-import { deviceLink, head, section, segmented, state, table, whenLoaded } from "../parts/controls.js";
-import { ago, capital, clock, count, duration, number, sentence, visible, word } from "../parts/format.js";
+import { head, section, segmented, state, whenLoaded } from "../parts/controls.js";
+import { clock, duration, number, sentence, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, app, now } from "../parts/state.js";
+import { recentChangesView } from "./changes.js";
+import { destinationsView } from "./destinations.js";
 import { firstMinute } from "./first_minute.js";
 import { describeEvent } from "./nodes.js";
 import { outage } from "./outage.js";
-
-const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
-/** The pages on which people can work on a problem. All others lead to the cluster. */
-const PLACES = {
-  ProvisioningFailing: "provisioning",
-  EndpointFailing: "routes",
-  MessagesDropped: "routes",
-  LoginsRefused: "",
-  TelemetryRefused: "",
-};
-const VERBS = {
-  put: "saved",
-  patch: "changed",
-  delete: "deleted",
-  regenerate: "renewed",
-  renew: "renewed",
-  drain: "drained",
-  undrain: "undrained",
-  transfer: "moved",
-  begin: "began",
-  create: "created",
-  cancel: "canceled",
-  reset: "reset",
-};
-/** A consumer group that is further behind counts as late. */
-const LATE_SECONDS = 60;
+import { problemButton } from "./problem_places.js";
+import { pollTroubles, troubleTotalsView } from "./troubles.js";
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function overview(visit) {
@@ -47,7 +25,7 @@ export function overview(visit) {
     history = visit.poll(load, span === "day" ? 60 : 10, controller.signal);
   };
   choose(visit.params.span);
-  const refusals = visit.poll((signal) => call("GET", "/deviceLog", { query: { top: 6 }, signal }), 5);
+  const troubles = pollTroubles(visit);
   const isDown = () => app.status.error?.isOutage;
 
   const statusView = (/** @type {any} */ status) => {
@@ -67,9 +45,14 @@ export function overview(visit) {
           h("a.link", { href: address("routes") }, "Routes"),
           destinationsView(status.destinations),
         ),
-        section("Changes", null, changesView(status.changes)),
+        section("Changes", h("a.link", { href: address("changes") }, "All changes"), recentChangesView(status.changes)),
       ),
-      section("Recent problems of clients", null, lossesView(status), whenLoaded(refusals, refusalsView)),
+      section(
+        "Recent problems of clients",
+        h("a.link", { href: address("devices", { tab: "troubles" }) }, "Causes and fixes"),
+        lossesView(status),
+        whenLoaded(troubles, troubleTotalsView),
+      ),
     ];
   };
   return {
@@ -101,7 +84,6 @@ export function problemsView({ problems, cluster }) {
         const { name, subject, severity, summary, advice, since, nodes } = problem;
         const isOfSome =
           nodes.length > 0 && nodes.length < cluster.nodes.filter((node) => node.state !== "down").length;
-        const place = PLACES[name] ?? "cluster";
         const when = since && ` since ${clock(since)} (${duration(Math.round((now() - Date.parse(since)) / 1000))})`;
         return h(
           "li",
@@ -112,7 +94,7 @@ export function problemsView({ problems, cluster }) {
             h("p", h("strong", sentence(summary), isOfSome && ` on node ${nodes.join(" and ")}`), when),
             h("p", sentence(advice)),
           ),
-          place && !location.pathname.endsWith(place) && h("a.button", { href: address(place) }, `Show ${place}`),
+          problemButton(problem),
         );
       }),
     )
@@ -134,57 +116,6 @@ function listFigures({ figures, devices }, history) {
   return rows.filter(Boolean).map((row) => ({ ...row, value: figures[row.name] }));
 }
 
-/** @param {any[] | null} destinations */
-export function destinationsView(destinations) {
-  if (!destinations) return h("p.empty", "A part of the hub does not answer, so the delays are unknown.");
-  return table(
-    "Destinations",
-    ["Destination", "Type", ">Waiting", ">Behind", "State"],
-    destinations.map((it) => ({
-      key: `${it.name} ${it.consumerGroup}`,
-      cells: [
-        h("code", it.name, it.consumerGroup && ` / ${it.consumerGroup}`),
-        h("span.quiet", TYPES[it.type]),
-        it.partitions ? number(it.waiting) : "–",
-        it.partitions ? duration(it.delaySeconds) : "–",
-        destinationState(it),
-      ],
-    })),
-  );
-}
-
-/** @param {any} destination */
-function destinationState({ health, readers, waiting, delaySeconds, lastActiveTime }) {
-  if (health?.healthStatus === "unhealthy") return state("bad", visible(health.lastKnownError));
-  if (health) return health.delivered || waiting ? state("good", "Delivering") : state("off", "Nothing to deliver yet");
-  if (!readers) return state("off", lastActiveTime ? `Last read ${ago(lastActiveTime)}` : "No receiver");
-  return state(
-    delaySeconds > LATE_SECONDS ? "warn" : "good",
-    `${delaySeconds > LATE_SECONDS ? "Late" : "Reading"}, ${count(readers, "receiver")}`,
-  );
-}
-
-/** @param {any[]} changes */
-function changesView(changes) {
-  if (!changes.length) return h("p.empty", "Nobody has changed the hub since its nodes started.");
-  return h(
-    "ul.changes",
-    changes.slice(0, 6).map(({ time, operation, ids, person, subject: account, policy }) => {
-      const [verb, ...subject] = operation.replace("routing_part", "route_or_endpoint").split("_");
-      const text = capital([VERBS[verb] ?? verb, ...subject].join(" "));
-      return h(
-        "li",
-        h("time", clock(time)),
-        h(
-          "div",
-          h("strong", text, " ", h("code", visible(ids))),
-          h("small", person ? visible(person === account ? person : `${person} (${account})`) : `policy ${policy}`),
-        ),
-      );
-    }),
-  );
-}
-
 /** A node that stops cannot report the end of its connections, and its log ends with it. @param {any} status */
 function lossesView({ events, cluster }) {
   return cluster.nodes.map(({ id, state: current }) => {
@@ -200,21 +131,4 @@ function lossesView({ events, cluster }) {
       )
     );
   });
-}
-
-/** @param {{entries: any[]}} log */
-function refusalsView({ entries }) {
-  return table(
-    "Problems of clients",
-    ["Last", "Client", "Problem", ">Times"],
-    entries.toReversed().map((it) => ({
-      cells: [
-        ago(it.time),
-        it.deviceId ? deviceLink(it.deviceId, true) : it.address,
-        h("span.wrap", visible(it.message)),
-        number(it.count),
-      ],
-    })),
-    "The running nodes have recorded no problem of a client.",
-  );
 }
