@@ -14,10 +14,14 @@ def test_console_finalizes_an_upgrade_and_doubles_the_partitions(new_hub, new_pe
     hub = new_hub("--cluster-auto-finalize", "false", data=unpack(release, tmp_path) / "stopped").start()
     with local_console(hub.data) as link:
         person = new_person()
+        # Version 0.1 has no troubles, so the hub refuses to count them.
+        person.expected_failures = {400}
         person.follow(link)
+        person.sees("available when the upgrade of the hub is finalized", "Recent problems of clients")
         person.press("g", "c")
         person.sees("still works as version")
         person.check("upgrade")
+        person.expected_failures = set()
         person.click("Finalize upgrade…")
         person.submit("Finalize upgrade")
         expect(person.page.get_by_role("button", name="Finalize upgrade")).to_have_count(0)
