@@ -301,13 +301,17 @@ def test_thresholds_set_the_exit_status_and_the_report_begins_with_the_verdict(h
 
 
 @pytest.mark.parametrize(
-    ("load", "command", "finding"),
-    [("count = 5", "at = 500, run = 'true'", "not started"), ("rate = 5", "at = 1, run = 'kill $PPID'", "interrupted")],
+    ("load", "command", "thresholds", "finding"),
+    [
+        ("count = 5", "at = 500, run = 'true'", ["--threshold", "errors<1"], "not started"),
+        ("rate = 5", "at = 1, run = 'kill -INT $PPID'", ["--threshold", "errors<1"], "interrupted"),
+        ("rate = 5", "at = 1, run = 'kill $PPID'", [], "ended by SIGTERM"),
+    ],
 )
-def test_a_run_that_ends_early_fails_with_a_report(hub, tmp_path, load, command, finding):
+def test_a_run_that_ends_early_fails_with_a_report(hub, tmp_path, load, command, thresholds, finding):
     file = tmp_path / "early.toml"
     file.write_text(f"load = [{{scenario = 'telemetry', devices = 2, {load}}}]\ncommand = [{{{command}}}]")
-    options = ("--create", "--warmup", 0, "--duration", 600, "--threshold", "errors<1")
+    options = ("--create", "--warmup", 0, "--duration", 600, *thresholds)
     done = loadtest("run", file, *access(hub, "early-"), *options)
     assert done.returncode == 1 and finding in done.stdout, done
 
