@@ -89,7 +89,9 @@ impl Entry {
     pub(super) async fn log(self, reply: &mut Reply, router: &Router) {
         let status = reply.status().as_u16();
         let sentence = match reply.headers_mut().remove(SENTENCE) {
-            Some(sentence) if sentence.is_empty() => return,
+            Some(sentence) if sentence.is_empty() => {
+                return self.write("", Outcome::Unchanged, status);
+            }
             Some(sentence) => String::from_utf8_lossy(sentence.as_bytes()).into_owned(),
             None => self.sentence.to_owned(),
         };
@@ -151,6 +153,7 @@ impl Entry {
             (Outcome::Done, Subject::Device | Subject::Twin) => "device changed",
             (Outcome::Done, Subject::Keys) => "keys read",
             (_, Subject::Keys) => "reading keys refused",
+            (Outcome::Unchanged, _) => "nothing changed",
             (Outcome::Refused, _) => "change refused",
             (Outcome::Unknown, _) => "change failed, and may have taken effect",
         };
@@ -165,6 +168,7 @@ impl Entry {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Done,
+    Unchanged,
     Refused,
     Unknown,
 }

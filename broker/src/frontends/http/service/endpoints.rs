@@ -55,12 +55,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         Box::pin(retry(call))
     })
     .role(Role::Owner)
-    .doc("Make the next attempt of a failing endpoint now", DONE),
+    .doc("Make the next attempt of a failing endpoint now", DONE)
+    .changes(Subject::Hub, ""),
     Operation::new("POST", &["routing/endpoints/{}/test"], "test_endpoint", ACCESS, |call| {
         Box::pin(test(call))
     })
     .role(Role::Owner)
     .doc("Send a request without messages. The body can have changes, which are not stored", OBJECT)
+    .changes(Subject::Hub, "")
     .body(Json("Object")),
     Operation::new(
         "GET",
