@@ -35,7 +35,6 @@ PAGES = [
     ("messages?id=m-1", ROWS),
     ("event-logs", ROWS),
     ("routes", ROWS),
-    ("event-logs", ROWS),
     ("connections", ROWS),
     ("changes", ROWS),
     ("hub?tab=keys", ROWS),
