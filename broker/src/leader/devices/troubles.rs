@@ -52,7 +52,10 @@ impl Leader {
                 let reports = reports
                     .into_iter()
                     .map(|(partition, troubles)| ReportTroubles { partition, troubles });
-                join_all(reports.map(|report| self.call(report))).await;
+                let results = join_all(reports.map(|report| self.call(report))).await;
+                if let Some(error) = results.into_iter().find_map(Result::err) {
+                    tracing::debug!(%error, "failed to store the troubles of some devices");
+                }
             }
         }
     }
