@@ -1,4 +1,4 @@
-//! The reply of `/changes`: who changed what (docs/operations/changes.md).
+//! The reply of `/changes`: the list of changes with their authors (docs/operations/changes.md).
 
 use ironhub_domain::time::UnixMs;
 use serde::{Deserialize, Serialize};

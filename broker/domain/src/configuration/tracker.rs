@@ -1,4 +1,4 @@
-//! Decides whether a rollout has reached a twin, and what the device has made of it.
+//! Decides whether a rollout has reached a twin, and whether its device is done or has failed.
 
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -73,7 +73,7 @@ impl RecentCounts {
 }
 
 impl Configurator<'_> {
-    /// Carries out the action of an operator, who may name the stage for which it is meant.
+    /// Carries out the action of an operator. Fails if `stage` is given and is not the current stage.
     pub(crate) async fn control(
         self,
         id: &ConfigurationId,

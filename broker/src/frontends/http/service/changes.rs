@@ -1,4 +1,4 @@
-//! `/changes`: who changed what (docs/operations/changes.md) [choice: Azure IoT Hub has this in the activity log of Azure].
+//! `/changes`: the list of changes (docs/operations/changes.md) [choice: Azure IoT Hub has this in the activity log of Azure].
 
 use ironhub_api::replies::changes::ChangeKind;
 use ironhub_api::requests::hub::{ChangeSearch, ListChanges};
