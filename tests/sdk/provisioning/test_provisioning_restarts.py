@@ -1,11 +1,8 @@
 """Enrollments, registrations and certificates after a restore, and after a restart at a later time."""
 
-import struct
-import subprocess
-from pathlib import Path
-
 from enrollments import Enrollment, IssuedCertificate, ironhub
 from hub import OneNodeHub
+from shifted_clock import shift_clock
 from test_provisioning_certificates import connect, request_certificate
 
 
@@ -30,14 +27,6 @@ def test_restored_hub_continues(tmp_path):
     finally:
         first.stop()
         second.stop()
-
-
-def shift_clock(folder, seconds):
-    """Returns the variables with which the clock of a process is ahead."""
-    source = Path(__file__).parents[2] / "cluster" / "clock.c"
-    subprocess.run(["cc", "-shared", "-fPIC", "-o", folder / "clock.so", source, "-ldl"], check=True)
-    (folder / "offset").write_bytes(struct.pack("q", seconds))
-    return {"LD_PRELOAD": str(folder / "clock.so"), "IRONHUB_CLOCK": str(folder / "offset")}
 
 
 async def test_expired_certificate_is_refused(tmp_path):
