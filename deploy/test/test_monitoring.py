@@ -103,6 +103,12 @@ def test_alerts_are_evaluated(observed):
     assert firing <= {"IronhubMessagesDropped"}, "the hub has no other problem"
 
 
+def test_alerts_outlast_a_change_of_the_system_leader():
+    """Only that node has these gauges."""
+    gauge = re.compile(r"(\w*)\(?ironhub_(?:consumer|rollout|devices_refused|devices_troubled)")
+    assert {function for rule in RULES.values() for function in gauge.findall(rule["expr"])} == {"max_over_time"}
+
+
 def test_hubs_in_different_namespaces_are_different_jobs():
     monitor = only(render("--set", "monitoring.serviceMonitor=true"), "ServiceMonitor")
     relabelings = monitor["spec"]["endpoints"][0]["relabelings"]

@@ -226,7 +226,10 @@ groups:
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/connections-refused.md
       - alert: IronhubLoginsRefused
         # Each fleet has a few broken devices, and they cause most attempts. So this counts devices.
-        expr: max by (job) (ironhub_devices_refused_ratio) > 0.1 and max by (job) (ironhub_devices_refused) >= 5
+        # The ranges bridge a change of the system leader.
+        expr: |
+          max by (job) (max_over_time(ironhub_devices_refused_ratio[1m])) > 0.1
+            and max by (job) (max_over_time(ironhub_devices_refused[1m])) >= 5
         for: 15m
         labels: {severity: warning}
         annotations:
