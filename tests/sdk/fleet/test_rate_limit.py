@@ -51,8 +51,9 @@ def test_https_gets_429_also_for_properties_and_modules(hub, device):
     set_limits(hub, size=1000)
     HttpsDevice(device).send(b"x", **{"iothub-app-big": "x" * 3000})
     for identity in [device, device.add_module("camera")]:
-        status, headers, _ = HttpsDevice(identity).request("POST", "/messages/events", b"x")
+        status, headers, text = HttpsDevice(identity).request("POST", "/messages/events", b"x")
         assert (status, headers["iothub-errorcode"]) == (429, "ThrottlingException")
+        assert "rate limit" in str(text)
     assert ironhub_json(hub, "device", "senders", "--sort", "bytes")[0]["deviceId"] == device.id
 
 

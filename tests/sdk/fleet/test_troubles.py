@@ -55,7 +55,7 @@ async def test_refused_devices_are_counted_once_until_they_log_in(hub):
     assert sorted(first_column(hub, "device", "list", "--silent", "0s")) == ["healthy", "lost"]
     assert not first_column(hub, "device", "list", "--silent", "1h")
     [problem] = until(lambda: problems(hub, "LoginsRefused"), "the problem")
-    assert problem["summary"].startswith("6 devices cannot log in")
+    assert problem["summary"].startswith("6 devices cannot log in") and not problem["nodes"]
     assert metric(hub, 'ironhub_devices_troubled{kind="refused",cause="wrong_key"}') == [6]
 
     await send(broken[0], "repaired")

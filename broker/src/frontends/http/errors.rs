@@ -131,6 +131,11 @@ pub enum HttpError {
     /// The body is not valid JSON, or not the expected one.
     #[error("{0}")]
     Json(String),
+    /// Telemetry was throttled in a hub with a rate limit for devices.
+    #[error(
+        "the device has exceeded its rate limit, or the hub is busy; send less, and retry later"
+    )]
+    RateLimit,
     /// Fault injection requested by the device (`docs/features/fault-injection.md`).
     #[error("refused by fault injection")]
     Injected(Refusal),
@@ -159,6 +164,7 @@ impl HttpError {
             Self::Body(error) => body_error_info(error),
             Self::Json(_) => ARGUMENT_INVALID,
             Self::Injected(refusal) => injected_error_info(*refusal),
+            Self::RateLimit => error_info(&HubError::Busy),
             Self::OtherHub => info(StatusCode::MISDIRECTED_REQUEST, 421000, "OtherHub"),
             Self::Role(_) => info(StatusCode::FORBIDDEN, 403000, "GenericForbidden"),
             Self::NotSupported(_) => NOT_SUPPORTED,

@@ -221,9 +221,10 @@ impl Health {
         let failed = nodes.iter().filter_map(|node| node.failed.as_ref()).max();
         let last_attempt = succeeded.max(failed.map(|(at, _)| *at));
         let status = match last_attempt {
-            None => HealthStatus::Unknown,
-            Some(_) if nodes.iter().all(|node| node.failing.is_empty()) => HealthStatus::Healthy,
-            Some(_) => HealthStatus::Unhealthy,
+            Some(_) if nodes.iter().any(|node| !node.failing.is_empty()) => HealthStatus::Unhealthy,
+            Some(_) if last_attempt == succeeded => HealthStatus::Healthy,
+            // A change of the endpoint ends its failures, but only a delivery shows that it works.
+            _ => HealthStatus::Unknown,
         };
         let failing = nodes.iter().filter(|node| !node.failing.is_empty());
         let attempts = nodes.iter().flat_map(|node| {

@@ -54,6 +54,7 @@ fn describe(event: Event, head: &Parts, error: &HttpError) -> Report {
         HttpError::Route(_) | HttpError::NotSupported(_) => Cause::UnknownAddress,
         HttpError::Body(BodyError::TooLarge { .. }) => Cause::TooLarge,
         HttpError::Injected(_) => Cause::FaultInjected,
+        HttpError::RateLimit => Cause::Throttled,
         HttpError::Body(BodyError::TooSlow | BodyError::Broken)
         | HttpError::NotFound(..)
         | HttpError::Json(_)

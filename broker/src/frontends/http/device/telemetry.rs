@@ -66,8 +66,13 @@ async fn send(call: Call<'_>) -> Result<Reply, HttpError> {
         }
         vec![message]
     };
-    context.router.call(SendD2c { identity, auth, messages }).await?;
-    Ok(no_content())
+    match context.router.call(SendD2c { identity, auth, messages }).await {
+        Ok(()) => Ok(no_content()),
+        Err(HubError::Busy) if !context.settings.load().device_rate.is_zero() => {
+            Err(HttpError::RateLimit)
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn is_batch(headers: &HeaderMap) -> bool {

@@ -1,6 +1,7 @@
 //! The OpenAPI 3.0 document, generated from the routing table.
 
 mod diagnostics;
+mod fleet;
 mod provisioning;
 mod schemas;
 #[cfg(test)]

@@ -291,6 +291,7 @@ pub(super) fn schemas() -> Map<String, Value> {
     schemas
         .into_iter()
         .chain(super::diagnostics::schemas())
+        .chain(super::fleet::schemas())
         .chain(super::provisioning::schemas())
         .map(|(name, schema)| (name.to_owned(), schema))
         .collect()

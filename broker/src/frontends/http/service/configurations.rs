@@ -60,8 +60,8 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |call| Box::pin(put(call)),
     )
     .role(Role::Operator)
-    .doc("Create or update a configuration", OBJECT)
-    .body(Json("Object"))
+    .doc("Create or update a rollout, which Azure IoT Hub calls a configuration", OBJECT)
+    .body(Json("Rollout"))
     .conditional()
     .errors(&[409])
     .changes(Subject::Hub, "Saved the rollout {}"),
@@ -73,7 +73,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |call| Box::pin(delete(call)),
     )
     .role(Role::Operator)
-    .doc("Delete a configuration", DONE)
+    .doc("Delete a rollout", DONE)
     .conditional()
     .changes(Subject::Hub, "Deleted the rollout {}"),
     Operation::new(

@@ -36,7 +36,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .role(Role::Owner)
     .doc("Change some settings of an endpoint, and keep its secrets and its backlog", OBJECT)
-    .body(Json("Object"))
+    .body(Json("EndpointPatch"))
     .conditional()
     .changes(Subject::Hub, "Changed the endpoint {}"),
     Operation::new("POST", &["routing/endpoints/{}/pause"], "pause_endpoint", ACCESS, |call| {
@@ -63,7 +63,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Send a request without messages. The body can have changes, which are not stored", OBJECT)
     .changes(Subject::Hub, "")
-    .body(Json("Object")),
+    .body(Json("EndpointPatch")),
     Operation::new(
         "GET",
         &["routing/endpoints/{}/deadLetters"],

@@ -49,7 +49,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .role(Role::Operator)
     .doc("Create a job of the type disableDevices, enableDevices or deleteDevices", OBJECT)
-    .body(Json("Object"))
+    .body(Json("RegistryJob"))
     .errors(&[409])
     .changes(Subject::Hub, "Created the job {}"),
     Operation::new("GET", &["jobs/v2/{}"], "get_job", ACCESS, |call| Box::pin(get(call)))

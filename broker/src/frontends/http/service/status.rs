@@ -33,6 +33,9 @@ use crate::router::Router;
 /// Time after which a part of the status is null. People need the rest most when a part of the hub does not answer.
 const PART_TIME: Duration = Duration::from_secs(2);
 
+/// The system leader finds these problems, but they are not about its node.
+const HUB_PROBLEMS: [&str; 2] = ["LoginsRefused", "RolloutHalted"];
+
 /// Number of changes in the status.
 const CHANGES_MAX: usize = 20;
 
@@ -74,6 +77,9 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
         let advice =
             "It may have problems that are not shown. If this lasts, check the load of the nodes.";
         problems.push(Problem::new("StatusIncomplete", "", summary, advice, clock::now()));
+    }
+    for problem in problems.iter_mut().filter(|problem| HUB_PROBLEMS.contains(&&*problem.name)) {
+        problem.nodes.clear();
     }
     problems.sort_by_key(|problem| problem.severity != Severity::Critical);
     let devices = counts.ok().and_then(Result::ok).map(|counts| DeviceCounts {
@@ -195,7 +201,7 @@ fn find_failure(name: &str, health: &HealthReport, now: UnixMs) -> Option<Proble
             &format!(" The hub gives up on the first one in {}.", describe_time_until(time, now));
     }
     if health.is_paused {
-        let summary = format!("The endpoint `{name}` is paused");
+        let summary = format!("Messages wait for the paused endpoint `{name}`");
         let advice = format!("{waiting} Run `ironhub endpoint resume {name}`.");
         return Some(Problem::new(
             "EndpointPaused",

@@ -1,0 +1,64 @@
+//! Schemas of the bodies that create rollouts, jobs on the registry, and endpoints.
+
+use serde_json::{Value, json};
+
+use super::schemas::object;
+
+fn member(kind: &str, description: &str) -> Value {
+    json!({"type": kind, "description": description})
+}
+
+pub(super) fn schemas() -> [(&'static str, Value); 3] {
+    [("Rollout", rollout()), ("RegistryJob", registry_job()), ("EndpointPatch", endpoint_patch())]
+}
+
+fn rollout() -> Value {
+    let stages = "Increasing shares of the targets in percent, such as [1, 10, 100]";
+    let plan = object(json!({
+        "stages": {"type": "array", "items": {"type": "number"}, "description": stages},
+        "doneWhen": member("string", "The condition for a device that is done. By default, it reports the values that it got"),
+        "failedWhen": member("string", "The condition for a device that has failed"),
+        "maxFailedPercent": member("number", "The rollout halts above this share of failed devices"),
+        "minDonePercent": member("number", "A stage ends when this share of its devices is done"),
+        "waitSeconds": member("integer", "The time between two stages"),
+    }));
+    let content = object(json!({
+        "deviceContent": member("object", "Values by their path, such as properties.desired.firmware"),
+        "moduleContent": member("object", "The same for the twins of modules"),
+        "modulesContent": member("object", "A deployment for IoT Edge"),
+    }));
+    object(json!({
+        "targetCondition": member("string", "The WHERE clause of a query, or * for all devices"),
+        "priority": member("integer", "Of two rollouts that set a property, the higher priority wins"),
+        "content": content,
+        "plan": plan,
+        "labels": member("object", "Texts by name"),
+        "metrics": object(json!({"queries": member("object", "Queries that count devices, by name")})),
+    }))
+}
+
+fn registry_job() -> Value {
+    object(json!({
+        "type": {"type": "string", "enum": ["disableDevices", "enableDevices", "deleteDevices"]},
+        "queryCondition": member("string", "The WHERE clause of a query, or * for all devices"),
+        "startTime": member("string", "In ISO 8601. By default, the job starts now"),
+        "maxExecutionTimeInSeconds": {"type": "integer"},
+    }))
+}
+
+fn endpoint_patch() -> Value {
+    let mut patch = object(json!({
+        "isPaused": {"type": "boolean"},
+        "url": {"type": "string"},
+        "secret": member("string", "The key with which the requests to a webhook are signed"),
+        "headers": member("object", "Additional headers for a webhook, by name"),
+        "timeoutInSeconds": {"type": "integer"},
+        "maxDeliveryCount": member("integer", "By default, the hub retries until the retention ends"),
+        "retryDelayInSeconds": {"type": "integer"},
+        "maxRetryDelayInSeconds": {"type": "integer"},
+        "deadLetterEndpointName": {"type": "string"},
+    }));
+    patch["description"] =
+        "A JSON merge patch of the endpoint. Null restores a default value".into();
+    patch
+}
