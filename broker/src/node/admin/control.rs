@@ -243,8 +243,10 @@ fn check_successor(
         }
         Some(_) => {}
     }
-    let lead = partitions[partition.index()].lead();
-    if lead.is_some_and(|(leader, lead)| leader != node && !lead.successors.contains(&node)) {
+    let replicas = &partitions[partition.index()];
+    if replicas.lead().is_some_and(|(leader, _)| leader != node)
+        && !replicas.list_successors().contains(&node)
+    {
         return refuse(format!(
             "node {node} has not caught up with partition {partition} yet; try again later"
         ));

@@ -93,9 +93,9 @@ impl Balancer {
         });
         let nodes: Vec<NodeCondition> = nodes.collect();
         let leads = partitions.iter().filter_map(|partition| {
-            let (leader, lead) = partition.lead()?;
+            let (leader, _) = partition.lead()?;
             let id = partition.id;
-            let mut successors = list_intact(&lead.successors, id, reports);
+            let mut successors = partition.list_successors();
             // A replica that is moving away would hand the partition back.
             successors.retain(|node| table.wanted(id).contains(node));
             Some(Lead {
@@ -140,19 +140,6 @@ impl Balancer {
             }
         }
     }
-}
-
-/// Omits the nodes whose replica is damaged. It would hand the partition back at once, and each move pauses the devices.
-fn list_intact(
-    nodes: &[NodeId],
-    partition: PartitionId,
-    reports: &BTreeMap<NodeId, Report>,
-) -> Vec<NodeId> {
-    let is_intact = |node: &NodeId| {
-        let replica = reports.get(node).and_then(|report| report.find_replica(partition));
-        replica.is_some_and(|replica| !replica.failed)
-    };
-    nodes.iter().copied().filter(is_intact).collect()
 }
 
 impl History {
@@ -205,18 +192,6 @@ pub(crate) fn update_bridge(cluster: &Cluster, was_bridge: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::peers::calls::ReplicaReport;
-
-    #[test]
-    fn a_damaged_replica_is_no_successor() {
-        let partition = PartitionId::System;
-        let report = |failed| Report {
-            replicas: vec![ReplicaReport { partition, failed, ..ReplicaReport::default() }],
-            ..Report::default()
-        };
-        let reports = BTreeMap::from([(NodeId(2), report(true)), (NodeId(3), report(false))]);
-        assert_eq!(list_intact(&[NodeId(2), NodeId(3)], partition, &reports), [NodeId(3)]);
-    }
 
     #[test]
     fn a_node_waits_longer_for_leaders_the_worse_its_trouble_was() {

@@ -114,7 +114,8 @@ pub(crate) fn find_successor(
     partition: &PartitionSurvey<'_>,
     voters: &[NodeId],
 ) -> Option<NodeId> {
-    let current = partition.lead()?.1.successors.iter().filter(|node| voters.contains(node));
+    let successors = partition.list_successors();
+    let current = successors.iter().filter(|node| voters.contains(node));
     // A hub whose disks are all full can gain room only by moves.
     let mut staying = voters.iter().filter(|node| partition.has_member_on(**node, false));
     let are_all_full = staying.all(|node| survey.reports[node].refuses_telemetry);

@@ -8,6 +8,9 @@ use ironhub_domain::ids::{NodeId, PartitionId};
 use crate::node::members::membership::Membership;
 use crate::node::peers::calls::{LeadReport, ReplicaReport, Report};
 
+/// Entries that a successor may have left to apply. This also allows for the different times of the reports.
+const UNAPPLIED_MAX: u64 = 512;
+
 /// The condition of a hub.
 pub(crate) struct Survey<'a> {
     pub(crate) membership: &'a Membership,
@@ -72,6 +75,20 @@ impl<'a> PartitionSurvey<'a> {
         Some((ReplicaId(newest.replica).node(), newest.lead.as_ref()?))
     }
 
+    /// The nodes that could take the lead at once.
+    ///
+    /// The leader knows only which entries they have stored. A node that has returned can need many more seconds to apply them, and would
+    /// answer nothing as a leader until then. A damaged replica would hand the partition back.
+    pub(crate) fn list_successors(&self) -> Vec<NodeId> {
+        let Some((newest, (_, lead))) = self.newest().zip(self.lead()) else { return Vec::new() };
+        let ready = lead.successors.iter().copied().filter(|node| {
+            self.replicas
+                .get(node)
+                .is_some_and(|own| !own.failed && own.applied + UNAPPLIED_MAX >= newest.applied)
+        });
+        ready.collect()
+    }
+
     /// Like [`Self::lead`], but also a leader that has not reported. A learner notices the end of a leader only when there is a new one.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         let newest = self.newest()?;
@@ -101,4 +118,28 @@ impl<'a> PartitionSurvey<'a> {
 
 fn list_nodes(replicas: &[u64]) -> BTreeSet<NodeId> {
     replicas.iter().map(|replica| ReplicaId(*replica).node()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_successor_is_intact_and_has_applied_its_log() {
+        let lead = LeadReport { successors: vec![NodeId(2)], ..LeadReport::default() };
+        let leader = ReplicaReport {
+            applied: 20_000,
+            voters: vec![1, 2],
+            lead: Some(lead),
+            ..ReplicaReport::default()
+        };
+        for (applied, failed, count) in
+            [(19_990, false, 1), (20_010, false, 1), (20_000, true, 0), (5_000, false, 0)]
+        {
+            let follower = ReplicaReport { applied, failed, ..ReplicaReport::default() };
+            let replicas = BTreeMap::from([(NodeId(1), &leader), (NodeId(2), &follower)]);
+            let partition = PartitionSurvey { id: PartitionId::Device(0), replicas };
+            assert_eq!(partition.list_successors().len(), count, "{applied} {failed}");
+        }
+    }
 }
