@@ -42,6 +42,16 @@ def test_the_backlog_follows_a_new_url_with_the_old_secret(hub, device, webhook)
     broken.close()
 
 
+def test_an_edited_webhook_is_healthy_only_after_a_delivery(hub, device, webhook):
+    put(hub, webhook_routing(webhook(lambda *_: 503), maxDeliveryCount=1))
+    eventhub.send(device, 1)
+    until(lambda: health(hub, "hook")["dropped"], "the failed attempt")
+    ironhub(hub, "endpoint", "update", "hook", "--url", webhook().url)
+    until(lambda: health(hub, "hook")["healthStatus"] == "unknown", "the end of the failure")
+    eventhub.send(device, 1)
+    until(lambda: health(hub, "hook")["healthStatus"] == "healthy", "a delivery")
+
+
 def test_a_paused_endpoint_keeps_its_messages_and_repeats_none(hub, device, webhook):
     hook = webhook()
     put(hub, webhook_routing(hook))
