@@ -2,7 +2,7 @@
 # The image of a hub:
 #
 #     docker build -t ironhub .
-#     docker run -d --name hub -p 8883:8883 -p 5671:5671 -p 443:443 -v hub:/var/lib/ironhub --read-only ironhub
+#     docker run -d --name hub -p 8883:8883 -p 5671:5671 -p 443:443 -p 9093:9093 -v hub:/var/lib/ironhub --read-only ironhub
 #     docker exec hub ironhub device create dev1
 #
 # Build arguments:
@@ -57,8 +57,8 @@ ENV IRONHUB_DATA_DIR=/var/lib/ironhub/data
 USER 1000:1000
 WORKDIR /var/lib/ironhub
 VOLUME /var/lib/ironhub
-# MQTT, AMQP and HTTPS for clients; 7400 for other nodes
-EXPOSE 8883 5671 443 7400
+# MQTT, AMQP, HTTPS and Kafka for clients; 7400 for other nodes
+EXPOSE 8883 5671 443 9093 7400
 # Failed checks do not count during the start, in which a node may replay its log.
 HEALTHCHECK --interval=5s --timeout=10s --start-period=5m CMD ["ironhub", "health"]
 ENTRYPOINT ["ironhub"]

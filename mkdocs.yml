@@ -40,6 +40,7 @@ nav:
       - start/troubleshooting.md
   - Guides:
       - guides/trust.md
+      - guides/kafka.md
       - guides/telegraf.md
       - guides/grafana.md
       - guides/node-red.md
@@ -50,7 +51,9 @@ nav:
       - features/console.md
       - features/fleet.md
       - features/event-logs.md
+      - features/kafka.md
       - features/routing.md
+      - features/postgres.md
       - features/queries.md
       - features/jobs.md
       - features/rollouts.md

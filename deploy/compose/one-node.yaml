@@ -16,7 +16,8 @@ services:
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     # The admin listener stays inside the container.
-    ports: ["8883:8883", "5671:5671", "443:443"]
+    # 9093 is for Kafka clients. Remove it if Alertmanager or Kafka uses this port of the machine.
+    ports: ["8883:8883", "5671:5671", "443:443", "9093:9093"]
     volumes: ["data:/var/lib/ironhub"]
     networks:
       default: {aliases: [hub.test]}

@@ -42,7 +42,8 @@ services:
     image: haproxy:3.2-alpine
     restart: unless-stopped
     depends_on: [hub-1, hub-2, hub-3]
-    ports: ["8883:8883", "5671:5671", "443:443"]
+    # 9093 is for Kafka clients. Remove it if Alertmanager or Kafka uses this port of the machine.
+    ports: ["8883:8883", "5671:5671", "443:443", "9093:9093"]
     networks:
       default: {aliases: [hub.test]}
     sysctls: {net.ipv4.ip_unprivileged_port_start: "0"}

@@ -55,7 +55,7 @@ class Hub:
         self.log = open(folder / "hub.log", "w")
         ports = [
             flag
-            for name in ("mqtt", "mqtts", "amqps", "https", "admin")
+            for name in ("mqtt", "mqtts", "amqps", "https", "kafka", "admin")
             for flag in (f"--{name}-listen", "127.0.0.1:0")
         ]
         self.process = subprocess.Popen(

@@ -282,6 +282,18 @@ def test_adapters_reach_their_port_if_they_are_enabled():
         assert ({"name": "IRONHUB_TLS_NAMES", "value": "hub.iot.svc,hub-gateway.iot.svc"} in node["env"]) == enabled
 
 
+@pytest.mark.parametrize(("values", "port"), [("", 9093), (",settings.kafka.advertise_port=30093", 30093)])
+def test_the_service_has_the_port_that_kafka_clients_are_told(values, port):
+    objects = render("--set", f"service.type=NodePort,service.nodePorts.kafka=30093{values}")
+    node = only(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+    service = only(objects, "Service", "hub")["spec"]
+    assert {"name": "kafka", "port": port, "targetPort": "kafka", "nodePort": 30093} in service["ports"]
+    assert {"name": "kafka", "containerPort": 9093} in node["ports"]
+    # Version 0.1 ignores this variable, but would refuse the flag.
+    assert {"name": "IRONHUB_KAFKA_LISTEN", "value": "0.0.0.0:9093"} in node["env"]
+    assert {"port": "kafka"} in only(objects, "NetworkPolicy")["spec"]["ingress"][0]["ports"]
+
+
 def test_names_need_no_cluster_domain():
     assert "cluster.local" not in yaml.safe_dump_all(render("--set", "replicas=3"))
 

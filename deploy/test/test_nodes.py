@@ -16,7 +16,7 @@ class Pods:
 
     def __init__(self, folder, running):
         self.folder, self.running = folder, running
-        self.ports = {port: str(free_port()) for port in ("8883", "5671", "443", "9600", "7400")}
+        self.ports = {port: str(free_port()) for port in ("8883", "5671", "443", "9093", "9600", "7400")}
         for name, value in only(render(), "Secret")["stringData"].items():
             (folder / name).write_text(value)
 

@@ -44,10 +44,11 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("broker/src/leader/actor/presence.rs", ABOVE_PARTS),
     ("broker/src/leader/actor/sessions/", ABOVE_PARTS),
     ("broker/src/leader/actor/twin/", ABOVE_PARTS),
-    ("broker/src/frontends/mqtt/", &[AMQP, HTTP, WEBSOCKET, ADAPTERS]),
-    ("broker/src/frontends/amqp/", &[MQTT, HTTP, WEBSOCKET, ADAPTERS]),
-    ("broker/src/frontends/http/", &[MQTT, AMQP, WEBSOCKET, ADAPTERS]),
-    ("broker/src/frontends/adapters/", &[MQTT, AMQP, HTTP, WEBSOCKET]),
+    ("broker/src/frontends/mqtt/", &[AMQP, HTTP, WEBSOCKET, ADAPTERS, KAFKA]),
+    ("broker/src/frontends/amqp/", &[MQTT, HTTP, WEBSOCKET, ADAPTERS, KAFKA]),
+    ("broker/src/frontends/http/", &[MQTT, AMQP, WEBSOCKET, ADAPTERS, KAFKA]),
+    ("broker/src/frontends/adapters/", &[MQTT, AMQP, HTTP, WEBSOCKET, KAFKA]),
+    ("broker/src/frontends/kafka/", &[MQTT, AMQP, HTTP, WEBSOCKET, ADAPTERS]),
     ("broker/src/frontends/websocket/", &["crate::router"]),
     // Cargo prevents these crates from importing the hub, and these rows prevent imports of the remaining server side.
     ("broker/blob/", &["ironhub_cluster", "ironhub_proto"]),
@@ -59,6 +60,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
 const MQTT: &str = "crate::frontends::mqtt";
 const AMQP: &str = "crate::frontends::amqp";
 const HTTP: &str = "crate::frontends::http";
+const KAFKA: &str = "crate::frontends::kafka";
 const WEBSOCKET: &str = "crate::frontends::websocket";
 const ADAPTERS: &str = "crate::frontends::adapters";
 

@@ -2,14 +2,15 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use ironhub_api::replies::event_logs::{GroupLag, GroupState, PartitionLag};
+use ironhub_api::replies::event_logs::{GroupLag, GroupProtocol, GroupState, PartitionLag};
 use ironhub_api::replies::management::ConsumerGroupResource;
 use ironhub_domain::duration::describe_seconds;
 
 use super::confirmation::{Confirmation, hub};
 use super::connection::ConnectionArgs;
 use super::output::{
-    escape_optional, format_time, join_ids, note_missing_nodes, print_fields, print_json, println,
+    escape, escape_optional, format_time, join_ids, note_missing_nodes, print_fields, print_json,
+    println,
 };
 use super::resource::{ListArgs, Listing, allow_missing, report_creation, report_deletion};
 use super::{CommandError, table};
@@ -24,7 +25,9 @@ Show how far the groups are behind, and the partitions and receivers of one:
   ironhub consumer-group show audit
 
 End the warning about a group that no longer has to read:
-  ironhub consumer-group forget '$Default'";
+  ironhub consumer-group forget '$Default'
+
+Kafka clients have their own groups: ironhub kafka-group --help";
 
 #[derive(Clone, Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
@@ -129,7 +132,7 @@ async fn list_lags(args: &ListArgs) -> Result<(), CommandError> {
                 (group.lag.lag_events.to_string(), format!("{:.0}", group.lag.lag_seconds));
             vec![
                 log.name.clone(),
-                group.name.clone(),
+                name_group(&group.name, Some(group.protocol)),
                 describe_state(group),
                 events,
                 seconds,
@@ -148,7 +151,9 @@ async fn show(
     note_missing_nodes(&list.missing_nodes);
     let found = list.logs.iter().find(|known| known.name.eq_ignore_ascii_case(log));
     let log = found.ok_or_else(|| CommandError::Refused(format!("event log {log:?} not found")))?;
-    let found = log.groups.iter().find(|known| known.name.eq_ignore_ascii_case(name));
+    let found = log.groups.iter().find(|known| {
+        known.protocol == GroupProtocol::Amqp && known.name.eq_ignore_ascii_case(name)
+    });
     let group =
         found.ok_or_else(|| CommandError::Refused(format!("consumer group {name:?} not found")))?;
     if json {
@@ -192,4 +197,9 @@ fn describe_state(group: &GroupLag) -> String {
         GroupState::Stopped => "stopped",
     };
     format!("{state}{}", if group.behind_since.is_some() { ", behind" } else { "" })
+}
+
+/// The name of a group in a table that has those of both protocols.
+pub(crate) fn name_group(name: &str, protocol: Option<GroupProtocol>) -> String {
+    escape(name) + if protocol == Some(GroupProtocol::Kafka) { " (Kafka)" } else { "" }
 }

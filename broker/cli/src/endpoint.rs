@@ -1,5 +1,6 @@
 //! `ironhub endpoint list|show|create|delete`: manages endpoints for message routes. [`repair`] has the other commands.
 
+mod postgres;
 mod repair;
 
 use base64::Engine as _;
@@ -25,6 +26,9 @@ Create an event log, a webhook and a storage endpoint:
   ironhub endpoint create event-log alarms
   ironhub endpoint create webhook notify --url https://example.test/iot
   ironhub endpoint create storage archive --container archive
+
+Write all telemetry to a new PostgreSQL table:
+  ironhub endpoint create postgres db --url postgres://iot:PASSWORD@db.example.test/iot --table telemetry --create-table --route
 
 Repair a failing webhook without losing its messages:
   ironhub endpoint status notify
@@ -122,6 +126,9 @@ pub enum Kind {
     /// Blobs in a storage container
     #[command(after_help = STORAGE_EXAMPLES)]
     Storage(StorageArgs),
+    /// Rows in a PostgreSQL table
+    #[command(after_help = postgres::EXAMPLES)]
+    Postgres(postgres::PostgresArgs),
 }
 
 /// Options of all new endpoints.
@@ -275,8 +282,13 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
             storage.settings.container;
         (storage.name, "storage", settings, place)
     });
+    let tables = lists.postgres_tables.into_iter().map(|table| {
+        let place = format!("{} in {}", table.settings.table, table.settings.url);
+        (table.name, "postgres", json!(table.settings), place)
+    });
     let mut endpoints = Vec::new();
-    for (name, kind, settings, destination) in logs.chain(webhooks).chain(containers) {
+    for (name, kind, settings, destination) in logs.chain(webhooks).chain(containers).chain(tables)
+    {
         let health = rest.endpoint_health(&name).await?;
         endpoints.push(ListedEndpoint { name, kind, settings, destination, health });
     }
@@ -316,6 +328,7 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
             (&args.new, webhook(args, generated.as_deref()), generated)
         }
         Kind::Storage(args) => (&args.new, storage(args), None),
+        Kind::Postgres(args) => (&args.new, args.to_json()?, None),
     };
     let rest = new.connection.rest()?;
     let before = rest.endpoint(&new.name).await;
@@ -323,6 +336,7 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         EndpointKind::EventLog => !matches!(kind, Kind::EventLog(_)),
         EndpointKind::Webhook(_) => !matches!(kind, Kind::Webhook(_)),
         EndpointKind::Storage(_) => !matches!(kind, Kind::Storage(_)),
+        EndpointKind::Postgres(_) => !matches!(kind, Kind::Postgres(_)),
     });
     let existed = check_replacement(&new.name, before, new.replace)?;
     if changes_type {
@@ -344,6 +358,12 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
         let also = if secret.is_some() { " and its secret" } else { "" };
         eprintln!("replaced the existing endpoint {}{also}", new.name);
     }
+    if !new.json {
+        eprintln!("saved {}", new.name);
+    }
+    if let Kind::Postgres(args) = kind {
+        args.set_up(&rest, &endpoint).await?;
+    }
     if new.json {
         if let (Some(secret), EndpointKind::Webhook(webhook)) = (secret, &mut endpoint.kind) {
             webhook.secret = secret;
@@ -353,8 +373,7 @@ async fn create(kind: &Kind) -> Result<(), CommandError> {
     if let Some(secret) = secret {
         println(&secret)?;
     }
-    eprintln!("saved {}", new.name);
-    if !existed {
+    if !existed && !matches!(kind, Kind::Postgres(args) if args.route) {
         hint(&format!("Create a route to it: ironhub route create NAME --endpoint {}", new.name));
     }
     Ok(())

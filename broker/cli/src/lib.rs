@@ -37,6 +37,7 @@ mod hub_files;
 pub mod identity;
 pub mod job;
 mod json_argument;
+pub mod kafka_group;
 pub mod key;
 pub mod log_level;
 pub mod manual;
@@ -143,6 +144,9 @@ pub enum Command {
     /// Manage consumer groups, and show their lag
     #[command(subcommand)]
     ConsumerGroup(consumer_group::ConsumerGroupCommand),
+    /// Manage the consumer groups of Kafka clients
+    #[command(subcommand)]
+    KafkaGroup(kafka_group::KafkaGroupCommand),
     /// Manage message routes
     #[command(subcommand)]
     Route(route::RouteCommand),
@@ -242,6 +246,7 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::Policy(command) => finish(run_client(policy::run(&command))),
         Command::Key(command) => finish(run_client(key::run(&command))),
         Command::ConsumerGroup(command) => finish(run_client(consumer_group::run(&command))),
+        Command::KafkaGroup(command) => finish(run_client(kafka_group::run(&command))),
         Command::Route(command) => finish(run_client(route::run(&command))),
         Command::Endpoint(command) => finish(run_client(endpoint::run(&command))),
         Command::Export(args) => finish(run_client(transfer::export(&args))),

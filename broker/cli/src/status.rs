@@ -9,6 +9,7 @@ use ironhub_domain::monitor::{Problem, Severity};
 use ironhub_domain::version::ClusterVersion;
 
 use super::cluster::{ReportArgs, SourceArgs};
+use super::consumer_group::name_group;
 use super::output::{
     escape, format_time, join_ids, note_missing_nodes, print_fields, print_json, println,
 };
@@ -125,7 +126,8 @@ fn print_status(status: &HubStatus, backups: Option<BackupList>) -> Result<(), C
             }
             _ => (destination.waiting.to_string(), format!("{:?}", destination.delay_seconds)),
         };
-        let group = destination.consumer_group.unwrap_or_else(|| "-".into());
+        let group =
+            name_group(destination.consumer_group.as_deref().unwrap_or("-"), destination.protocol);
         vec![destination.name, destination.kind, group, waiting, delay]
     });
     table::print(&["DESTINATION", "TYPE", "CONSUMER GROUP", "WAITING", "DELAY (S)"], rows)

@@ -116,10 +116,12 @@ impl EventHubConnectionString {
     }
 }
 
-struct Fields<'t>(Vec<(&'t str, &'t str)>);
+/// The fields of any connection string.
+pub struct Fields<'t>(Vec<(&'t str, &'t str)>);
 
 impl<'t> Fields<'t> {
-    fn parse(text: &'t str) -> Result<Self, ClientError> {
+    /// Splits the string. Errors never quote it.
+    pub fn parse(text: &'t str) -> Result<Self, ClientError> {
         let pairs = text.trim().split(';').filter(|part| !part.trim().is_empty());
         pairs
             .map(|part| part.trim().split_once('='))
@@ -130,7 +132,8 @@ impl<'t> Fields<'t> {
             })
     }
 
-    fn get(&self, name: &str) -> Option<&'t str> {
+    /// Finds a field in any letter case. An empty one counts as missing.
+    pub fn get(&self, name: &str) -> Option<&'t str> {
         let found = self.0.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
         found.map(|(_, value)| *value).filter(|value| !value.is_empty())
     }

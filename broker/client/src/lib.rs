@@ -31,6 +31,7 @@ pub mod hub;
 pub mod identities;
 mod inspection;
 pub mod jobs;
+mod kafka_groups;
 pub mod messages;
 pub mod percent;
 pub mod provisioning;

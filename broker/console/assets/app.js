@@ -14,6 +14,7 @@ import { eventLog } from "./pages/event_log.js";
 import { eventLogs } from "./pages/event_logs.js";
 import { HUB_TABS, hub } from "./pages/hub.js";
 import { job, jobs } from "./pages/jobs.js";
+import { kafkaGroup } from "./pages/kafka_group.js";
 import { message } from "./pages/message.js";
 import { messages } from "./pages/messages.js";
 import { outage } from "./pages/outage.js";
@@ -43,6 +44,7 @@ const PAGES = [
   { path: "message", open: message, section: "messages", role: "operator" },
   { path: "event-logs", open: eventLogs, label: "Event logs", key: "e" },
   { path: "event-log", open: eventLog, section: "event-logs" },
+  { path: "kafka-group", open: kafkaGroup, section: "event-logs" },
   { path: "routes", open: routes, label: "Routes", key: "r" },
   { path: "route", open: route, section: "routes", role: "owner" },
   { path: "endpoint", open: endpoint, section: "routes" },

@@ -47,10 +47,12 @@ pub enum DocumentKind {
     Positions,
     /// An entry of the list of changes.
     Change,
+    /// The members and offsets of a [Kafka group](crate::kafka).
+    KafkaGroup,
 }
 
 impl DocumentKind {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Configuration,
         Self::Job,
         Self::Transfer,
@@ -66,6 +68,7 @@ impl DocumentKind {
         Self::Layout,
         Self::Positions,
         Self::Change,
+        Self::KafkaGroup,
     ];
 
     /// The number of this kind in records and commands. Numbers must never be reused.
@@ -81,6 +84,7 @@ impl DocumentKind {
             Self::Layout => 8,
             Self::Positions => 9,
             Self::Change => 10,
+            Self::KafkaGroup => 11,
             Self::Enrollment => 27,
             Self::EnrollmentGroup => 28,
             Self::Registration => 29,
@@ -107,6 +111,8 @@ impl DocumentKind {
             Self::Enrollment | Self::Registration => usize::MAX,
             // The system leader deletes those of deleted groups, and the oldest changes.
             Self::Positions | Self::Change => usize::MAX,
+            // The coordinator has the limit, so that a commit need not count them.
+            Self::KafkaGroup => usize::MAX,
         }
     }
 
@@ -115,9 +121,9 @@ impl DocumentKind {
         matches!(self, Self::Enrollment | Self::Registration)
     }
 
-    /// Whether the documents are only shown to people. No node has to notice their changes.
+    /// Whether the nodes that do not write the documents only show them to people, and need not notice their changes.
     pub const fn is_informational(self) -> bool {
-        matches!(self, Self::Positions | Self::Change)
+        matches!(self, Self::Positions | Self::Change | Self::KafkaGroup)
     }
 
     /// The name in errors, for the documents of provisioning.

@@ -21,6 +21,7 @@ pub mod hub_settings;
 pub mod ids;
 pub mod job;
 pub mod json;
+pub mod kafka;
 pub mod limits;
 pub mod method;
 pub mod monitor;

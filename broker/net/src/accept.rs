@@ -74,14 +74,14 @@ where
 }
 
 /// Accepts TLS connections on the current worker, until the gate or the listener is closed. A handshake that takes
-/// longer than the deadline is dropped.
+/// longer than the deadline is dropped. `handle` also gets the server name that the client has sent.
 pub async fn tls<H, F>(
     listener: std::net::TcpListener,
     options: AcceptOptions,
     tls: TlsOptions,
     handle: H,
 ) where
-    H: Fn(TlsConnection, Peer) -> F + 'static,
+    H: Fn(TlsConnection, Peer, Option<String>) -> F + 'static,
     F: Future<Output = ()> + 'static,
 {
     let record = options.record;
@@ -93,8 +93,8 @@ pub async fn tls<H, F>(
         let handshake = Box::pin(shake_hands(stream, tls.clone(), peer, record));
         let handle = handle.clone();
         Box::pin(async move {
-            let Some((stream, peer)) = handshake.await else { return };
-            handle(stream, peer).await;
+            let Some((stream, peer, server_name)) = handshake.await else { return };
+            handle(stream, peer, server_name).await;
         })
     });
     run(listener, options, handler).await;
@@ -111,17 +111,17 @@ async fn shake_hands(
     tls: TlsOptions,
     peer: Peer,
     record: RecordRefusal,
-) -> Option<(TlsConnection, Peer)> {
+) -> Option<(TlsConnection, Peer, Option<String>)> {
     let source = peer.login.source();
     let accepting = handshake::accept(stream, source, &tls.config, tls.for_browsers.as_deref());
     match tokio::time::timeout(tls.deadline, accepting).await {
-        Ok(Ok(stream)) => {
+        Ok(Ok((stream, server_name))) => {
             let presented = stream.session().peer_certificates().unwrap_or_default();
             let certificate = match x509::peer_certificate(presented) {
                 Some(certificate) => Some(verify_chain(certificate, tls.verify).await),
                 None => None,
             };
-            Some((stream, Peer { certificate, ..peer }))
+            Some((stream, Peer { certificate, ..peer }, server_name))
         }
         Ok(Err(error)) => {
             let is_distrusted = handshake::is_distrusted(&error);

@@ -39,26 +39,28 @@ mod extension {
 struct Silent;
 
 /// Completes the handshake with a client. `source` identifies its address. `by_name` has other settings for one server name.
+/// Also returns the name that the client has sent (SNI).
 pub async fn accept<S>(
     mut stream: S,
     source: u64,
     config: &Arc<ServerConfig>,
     by_name: Option<&(String, Arc<ServerConfig>)>,
-) -> io::Result<TlsStream<S>>
+) -> io::Result<(TlsStream<S>, Option<String>)>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let (accepted, received) = read_hello(&mut stream).await?;
     let needs = Needs::of(&received);
+    let requested = accepted.client_hello().server_name().map(str::to_owned);
     let special = by_name.filter(|(name, _)| {
-        accepted
-            .client_hello()
-            .server_name()
-            .is_some_and(|requested| requested.eq_ignore_ascii_case(name))
+        requested.as_ref().is_some_and(|requested| requested.eq_ignore_ascii_case(name))
     });
     let config = needs.adapt(special.map_or(config, |(_, config)| config));
     drop(accepted);
-    TlsStream::accept(stream, source, TlsState::new(config, received)?, needs.record_data).await
+    let stream =
+        TlsStream::accept(stream, source, TlsState::new(config, received)?, needs.record_data)
+            .await?;
+    Ok((stream, requested))
 }
 
 /// Whether the client refused the server certificate. TLS libraries use different alerts for it. Some only close the

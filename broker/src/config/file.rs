@@ -30,6 +30,7 @@ pub(super) struct FileConfig {
     pub query: Option<Query>,
     pub mqtt: Option<SasGrace>,
     pub amqp: Option<SasGrace>,
+    pub kafka: Option<Kafka>,
     pub c2d: Option<C2d>,
     pub twin: Option<Twin>,
     pub limits: Option<Limits>,
@@ -79,6 +80,13 @@ pub(super) struct Query {
 #[serde(deny_unknown_fields)]
 pub(super) struct SasGrace {
     pub sas_grace_seconds: Option<Value>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Kafka {
+    pub headers: Option<String>,
+    pub advertise_port: Option<u16>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -185,6 +193,7 @@ impl FileConfig {
             "query": self.query,
             "mqtt": self.mqtt,
             "amqp": self.amqp,
+            "kafka": self.kafka,
             "c2d": self.c2d,
             "twin": self.twin,
             "limits": limits,

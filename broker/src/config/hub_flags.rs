@@ -107,6 +107,7 @@ fn help(setting: &Setting) -> String {
         ("hostname", _) => format!("Host name for certificates and connection strings [default: {default}]"),
         ("hub.partitions", _) => format!("{purpose}, 1 to 1024; `ironhub partition double` raises it later [default: 4, or 32 with --advertise]"),
         ("events.retention_bytes", _) => format!("{purpose} [default: unlimited]"),
+        ("kafka.advertise_port", _) => purpose,
         ("query.indexed_tags", _) => format!("{purpose}, such as floor,location.building; up to 16"),
         ("limits.profile", _) => "Sizes of twins and direct methods: `default`, or `classic` with 8 KB each [default: default]".into(),
         ("upload.device_quota_bytes", _) => format!("{purpose} [default: a tenth of the file system]"),

@@ -30,6 +30,9 @@ pub struct ListenArgs {
     /// Address for HTTPS, or `off` [default: 0.0.0.0:443]
     #[arg(long, env = "IRONHUB_HTTPS_LISTEN", value_name = "ADDR")]
     pub https_listen: Option<String>,
+    /// Address for Kafka consumers (TLS), or `off` [default: 0.0.0.0:9093, if it is free]
+    #[arg(long, env = "IRONHUB_KAFKA_LISTEN", value_name = "ADDR")]
+    pub kafka_listen: Option<String>,
     /// Address for adapters of other protocols (gRPC over TLS), or `off` [default: off]
     #[arg(long, env = "IRONHUB_GATEWAY_LISTEN", value_name = "ADDR")]
     pub gateway_listen: Option<String>,
@@ -52,6 +55,8 @@ pub struct ListenFile {
     /// AMQP over TLS.
     pub amqps: Option<String>,
     pub https: Option<String>,
+    /// Kafka over TLS.
+    pub kafka: Option<String>,
     /// Adapters of other protocols.
     pub gateway: Option<String>,
     /// Health checks and metrics.
@@ -74,6 +79,10 @@ pub struct ListenAddresses {
     /// AMQP over TLS.
     pub amqps: ListenAddr,
     pub https: ListenAddr,
+    /// Kafka over TLS.
+    pub kafka: ListenAddr,
+    /// Nobody has chosen `kafka`. Alertmanager and Kafka use the same port, which must not keep an upgraded hub from starting.
+    pub is_kafka_optional: bool,
     /// Adapters of other protocols.
     pub gateway: ListenAddr,
     /// Health checks and metrics.
@@ -87,6 +96,8 @@ impl ListenAddresses {
             mqtts: parse_or("listen.mqtts", args.mqtts_listen.or(file.mqtts), "0.0.0.0:8883")?,
             amqps: parse_or("listen.amqps", args.amqps_listen.or(file.amqps), "0.0.0.0:5671")?,
             https: parse_or("listen.https", args.https_listen.or(file.https), "0.0.0.0:443")?,
+            is_kafka_optional: args.kafka_listen.is_none() && file.kafka.is_none(),
+            kafka: parse_or("listen.kafka", args.kafka_listen.or(file.kafka), "0.0.0.0:9093")?,
             gateway: parse_or("listen.gateway", args.gateway_listen.or(file.gateway), "off")?,
             admin: parse_or("listen.admin", args.admin_listen.or(file.admin), "127.0.0.1:9600")?,
         })

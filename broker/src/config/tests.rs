@@ -76,6 +76,7 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
         let value = match setting.key {
             "hostname" => json!("a.example"),
             "cluster.move_bytes_per_second" => json!(2_000_000),
+            "kafka.headers" => json!("text"),
             "limits.profile" => json!("classic"),
             "provisioning.id_scope" => json!("0ne00AB12CD"),
             "query.indexed_tags" => json!(["floor", "place.building"]),

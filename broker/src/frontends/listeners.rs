@@ -17,6 +17,7 @@ use crate::device_log::Protocol;
 use crate::frontends::adapters::{self, AdapterContext};
 use crate::frontends::amqp::{self, AmqpContext};
 use crate::frontends::http::{self, AdminContext, HttpContext};
+use crate::frontends::kafka::{self, KafkaContext};
 use crate::frontends::mqtt::{self, MqttContext};
 use crate::net::accept::{self, AcceptOptions, TlsOptions};
 use crate::net::admission::ProbeLane;
@@ -40,12 +41,17 @@ impl Listeners {
             ("amqps", "--amqps-listen", addresses.amqps),
             ("https", "--https-listen", addresses.https),
             ("gateway", "--gateway-listen", addresses.gateway),
+            ("kafka", "--kafka-listen", addresses.kafka),
             (ADMIN, "--admin-listen", addresses.admin),
         ];
         let mut sockets = BTreeMap::new();
         for (name, flag, at) in wanted {
-            if let ListenAddr::At(addr) = at {
-                sockets.insert(name, accept::bind(name, flag, addr)?);
+            let ListenAddr::At(addr) = at else { continue };
+            match accept::bind(name, flag, addr) {
+                Err(error) if name == "kafka" && addresses.is_kafka_optional => {
+                    tracing::warn!("Kafka clients cannot connect: {error}")
+                }
+                socket => drop(sockets.insert(name, socket?)),
             }
         }
         Ok(Self { sockets })
@@ -123,6 +129,7 @@ pub struct Frontends {
     pub mqtt: Arc<MqttContext>,
     pub amqp: Arc<AmqpContext>,
     pub http: Arc<HttpContext>,
+    pub(crate) kafka: Arc<KafkaContext>,
     pub adapters: Arc<AdapterContext>,
     /// Settings of TLS connections without ALPN.
     pub plain_alpn: TlsOptions,
@@ -146,12 +153,12 @@ impl Frontends {
                 socket,
                 options,
                 self.plain_alpn,
-                move |stream, peer| mqtt::serve(stream, peer, self.mqtt.clone()),
+                move |stream, peer, _| mqtt::serve(stream, peer, self.mqtt.clone()),
             )),
             "amqps" => {
                 let deadline = self.plain_alpn.deadline * amqp::OPEN_TIME_FACTOR;
                 let tls = TlsOptions { deadline, ..self.plain_alpn };
-                actix_rt::spawn(accept::tls(socket, options, tls, move |stream, peer| {
+                actix_rt::spawn(accept::tls(socket, options, tls, move |stream, peer, _| {
                     amqp::serve(stream, peer, self.amqp.clone())
                 }))
             }
@@ -159,13 +166,21 @@ impl Frontends {
                 socket,
                 options,
                 self.http_alpn,
-                move |stream, peer| http::serve(stream, peer, self.http.clone()),
+                move |stream, peer, _| http::serve(stream, peer, self.http.clone()),
             )),
             "gateway" => actix_rt::spawn(accept::tls(
                 socket,
                 options,
                 self.grpc_alpn,
-                move |stream, peer| adapters::serve(stream, peer, self.adapters.clone()),
+                move |stream, peer, _| adapters::serve(stream, peer, self.adapters.clone()),
+            )),
+            "kafka" => actix_rt::spawn(accept::tls(
+                socket,
+                options,
+                self.plain_alpn,
+                move |stream, peer, server_name| {
+                    kafka::serve(stream, peer, server_name, self.kafka.clone())
+                },
             )),
             other => unreachable!("no frontend for the listener {other}"),
         };

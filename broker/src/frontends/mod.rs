@@ -4,9 +4,12 @@
 
 pub mod adapters;
 pub mod amqp;
+mod annotations;
 pub mod http;
+pub(crate) mod kafka;
 mod listeners;
 pub mod mqtt;
+mod policy_key;
 mod session;
 pub mod websocket;
 
@@ -16,5 +19,6 @@ pub(crate) use listeners::{Frontends, Listeners, https_host, tls_entrance};
 pub(crate) fn describe_metrics() {
     adapters::metrics::describe();
     amqp::metrics::describe();
+    kafka::metrics::describe();
     mqtt::metrics::describe();
 }

@@ -23,6 +23,7 @@ use crate::config::LiveSettings;
 use crate::frontends::adapters::AdapterContext;
 use crate::frontends::amqp::{AmqpContext, AmqpOptions};
 use crate::frontends::http::{HttpContext, Provider};
+use crate::frontends::kafka::KafkaContext;
 use crate::frontends::mqtt::MqttContext;
 use crate::frontends::websocket::WebSockets;
 use crate::frontends::{Frontends, https_host, tls_entrance};
@@ -279,7 +280,7 @@ impl Parts {
         let Environment { config, tickets, .. } = environment;
         let draining = self.drain.subscribe();
         let events = Arc::new(HubEvents::new(info.clone(), self.leader.clone()));
-        let mut amqp = AmqpOptions::new(router.clone(), events, draining.clone());
+        let mut amqp = AmqpOptions::new(router.clone(), events.clone(), draining.clone());
         amqp.handshake_timeout = config.handshake_timeout;
         amqp.pace = self.pace.clone();
         let mqtt = MqttContext::new(router.clone(), config, draining.clone());
@@ -307,6 +308,12 @@ impl Parts {
                 draining: draining.clone(),
                 login: Default::default(),
                 provider: Arc::new(provider),
+            }),
+            kafka: Arc::new(KafkaContext {
+                router: router.clone(),
+                events,
+                port: environment.addresses.get("kafka").map_or(0, |address| address.port()),
+                draining: draining.clone(),
             }),
             adapters: AdapterContext::new(router.clone(), draining),
             plain_alpn: tls_entrance(certificates, tickets, timeout, &verify_chain, &[])?,

@@ -8,6 +8,7 @@ pub(crate) mod actor;
 pub(crate) mod blob_state;
 mod configurations;
 pub(crate) mod context;
+mod coordinator;
 pub mod delivery;
 mod devices;
 pub(crate) mod dispatch;

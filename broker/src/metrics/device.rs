@@ -45,7 +45,7 @@ pub const METHODS_DISPATCHED: &str = "ironhub.methods.dispatched.total";
 pub const METHODS_ANSWERED: &str = "ironhub.methods.answered.total";
 
 /// The protocols of logins.
-const PROTOCOLS: [&str; 4] = ["mqtt", "amqp", "https", "gateway"];
+const PROTOCOLS: [&str; 5] = ["mqtt", "amqp", "https", "gateway", "kafka"];
 
 pub(crate) fn count_problem(cause: Cause) {
     counter!(PROBLEMS, "cause" => cause.label()).increment(1);

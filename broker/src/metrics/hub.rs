@@ -81,7 +81,13 @@ fn record_lag(list: &EventLogList) {
     for log in &list.logs {
         gauge!(LOG_BYTES, "log" => log.name.clone()).set(log.bytes as f64);
         for group in log.groups.iter().filter(|group| group.state != GroupState::Unused) {
-            let labels = [("log", log.name.clone()), ("group", group.name.clone())];
+            // The exporter takes a backslash as escaped, so two Kafka groups could get the same series.
+            let name = group.name.replace('\\', r"\\");
+            let labels = [
+                ("log", log.name.clone()),
+                ("group", name),
+                ("protocol", group.protocol.label().into()),
+            ];
             gauge!(RECEIVERS, &labels).set(group.lag.receivers);
             gauge!(EXPIRED, &labels).set(group.lag.expired_events as f64);
             gauge!(BEHIND, &labels).set(u8::from(group.behind_since.is_some()));

@@ -5,6 +5,7 @@ pub mod configurations;
 pub mod delivery;
 pub mod device;
 pub(crate) mod hub;
+pub(crate) mod kafka_groups;
 pub mod keys;
 pub(crate) mod leaders;
 pub mod partitions;
@@ -29,6 +30,7 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     delivery::describe();
     device::describe();
     http::describe();
+    kafka_groups::describe();
     leaders::describe();
     partitions::describe();
     process::describe();

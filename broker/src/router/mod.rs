@@ -32,6 +32,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
 use ironhub_api::replies::event_logs::EventLogList;
+use ironhub_api::replies::kafka::KafkaGroup;
 use ironhub_api::replies::status::{EndpointTest, HealthReport};
 use ironhub_api::requests::reads::IsRegistered;
 use ironhub_api::session::CloseReason;
@@ -39,6 +40,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
+use ironhub_domain::kafka::GroupRecord;
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::partition::{PartitionLayout, Stream};
 use ironhub_domain::provisioning::{Hubs, LinkedHub};
@@ -392,6 +394,11 @@ impl Router {
     /// The event logs, with the lag of each consumer group.
     pub(crate) async fn list_event_logs(&self) -> Result<EventLogList, HubError> {
         self.leader.event_logs().list().await
+    }
+
+    /// Adds the lag to Kafka groups.
+    pub(crate) async fn describe_kafka_groups(&self, records: &[GroupRecord]) -> Vec<KafkaGroup> {
+        self.leader.event_logs().describe_kafka_groups(records).await
     }
 
     /// Whether any of the partitions that answer has ever stored a message.

@@ -132,7 +132,10 @@ impl DeviceSession {
         &self,
         messages: Vec<D2cMessage>,
     ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
-        let batch = Arc::new(Batch { messages });
+        let batch = Arc::new(Batch {
+            table_key: self.live.0.table.leader.reserve_table_keys(messages.len()),
+            messages,
+        });
         self.request(SessionRequest::SendD2c(batch.clone()), Recipient::Done)
             .map_err(|error| (error, Arc::unwrap_or_clone(batch).messages))
     }
@@ -228,8 +231,13 @@ impl DeviceSession {
         let resume = session.inner.lock().state.as_ref().map(|state| state.resume.clone());
         let ResumeSession { identity, auth, model_id, .. } =
             resume.ok_or(HubError::SessionFenced)?;
-        let will =
-            SessionRequest::PublishWill { message: Box::new(message.clone()), auth, model_id };
+        let table_key = session.table.leader.reserve_table_keys(1);
+        let will = SessionRequest::PublishWill {
+            message: Box::new(message.clone()),
+            auth,
+            model_id,
+            table_key,
+        };
         let published = async {
             self.request(will, Recipient::Done)?.await.map_err(|_| HubError::ShuttingDown)?
         };

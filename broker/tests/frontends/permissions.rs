@@ -99,6 +99,8 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /registrations/{}/query
          GET /changes
          GET /eventLogs
+         GET /kafkaGroups
+         GET /kafkaGroups/{}
          GET /rollouts
          GET /rollouts/{}
          GET /statistics/devices
@@ -139,6 +141,8 @@ const PERMITTED: &[(&str, &str)] = &[
         "iothubowner service",
         "GET /consumerGroups
          GET /consumerGroups/{}
+         DELETE /kafkaGroups/{}
+         POST /kafkaGroups/{}/reset
          POST /devices/query
          GET /devices/{}/activity
          DELETE/GET /devices/{}/commands

@@ -39,7 +39,7 @@ impl HubProcess {
         let _ = std::fs::remove_file(&listeners);
         let mut command = Command::new(env!("CARGO_BIN_EXE_ironhub"));
         command.arg("serve").arg("--data-dir").arg(&self.dir).args(["--hub-partitions", "4"]);
-        for name in ["mqtt", "mqtts", "amqps", "https", "admin"] {
+        for name in ["mqtt", "mqtts", "amqps", "https", "kafka", "admin"] {
             command.args([&format!("--{name}-listen"), "127.0.0.1:0"]);
         }
         let log = std::fs::File::create(self.log_path()).expect("log file");

@@ -99,6 +99,8 @@ service:
     amqps: 0
     # The same for HTTPS
     https: 0
+    # The same for Kafka. If clients connect directly to this port, set `settings.kafka.advertise_port` to it
+    kafka: 0
   # `Local` preserves the addresses of clients. `Cluster` hides them, but with the type `NodePort` clients can connect
   # to every Kubernetes node, not only to those with a pod of the hub
   externalTrafficPolicy: "Local"

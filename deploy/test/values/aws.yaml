@@ -12,6 +12,7 @@ service:
     service.beta.kubernetes.io/aws-load-balancer-listener-attributes.TCP-8883: tcp.idle_timeout.seconds=1800
     service.beta.kubernetes.io/aws-load-balancer-listener-attributes.TCP-5671: tcp.idle_timeout.seconds=1800
     service.beta.kubernetes.io/aws-load-balancer-listener-attributes.TCP-443: tcp.idle_timeout.seconds=1800
+    service.beta.kubernetes.io/aws-load-balancer-listener-attributes.TCP-9093: tcp.idle_timeout.seconds=1800
     service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: proxy_protocol_v2.enabled=true
   proxyProtocol: [10.0.0.0/20, 10.0.16.0/20]
 persistence: {storageClass: gp3}

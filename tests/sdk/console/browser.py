@@ -216,7 +216,7 @@ class Person:
             result = subprocess.run(
                 [os.environ["IRONHUB_BIN"], *arguments],
                 env={"IRONHUB_DATA_DIR": "/nonexistent"},
-                stdin=subprocess.DEVNULL,
+                input="secret" if "--password-stdin" in arguments else "",
                 capture_output=True,
                 text=True,
                 timeout=60,

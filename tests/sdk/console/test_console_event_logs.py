@@ -78,6 +78,7 @@ def test_one_log_is_browsed_searched_and_deleted(hub, owner):
 
 def test_each_problem_leads_to_its_page(hub, owner):
     places = {
+        "ConsumerBehind": "kafka-group?id=a%2Fb",
         "EndpointPaused": "endpoint?id=x",
         "MessagesDropped": "endpoint?id=x",
         "LoginsRefused": "devices?tab=troubles",
@@ -91,6 +92,7 @@ def test_each_problem_leads_to_its_page(hub, owner):
         "DiskSlow": "cluster",
     }
     problems = [{"name": name, "subject": "x", "summary": name, "advice": "", "nodes": []} for name in places]
+    problems[0]["subject"] = "events/kafka/a/b"
     status = {**hub.registry.request("GET", "/status").json, "problems": problems}
     owner.page.route("**/status", lambda route: route.fulfill(json=status))
     owner.open("")

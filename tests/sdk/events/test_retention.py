@@ -2,9 +2,12 @@
 
 import asyncio
 
+from confluent_kafka import KafkaError
+
 import eventhub
 from eventhub import receiving
 from mqtt import Mqtt
+from raw_kafka import EARLIEST, Kafka
 from waiting import until
 
 RETENTION_BYTES = 1024 * 1024
@@ -34,6 +37,9 @@ def check(hub, last):
         assert [event["sequence"] for event in events] == list(range(first, last + 1)), f"from {position}"
         for event in events:
             assert eventhub.body(event) == event["sequence"].to_bytes(4, "big") * (BODY // 4)
+    kafka = Kafka.connect(hub)
+    assert kafka.find_offset(EARLIEST)[0] == kafka.fetch(first, each=1).offsets[0] == first
+    assert kafka.fetch(first - 1).error == KafkaError.OFFSET_OUT_OF_RANGE
     return first
 
 

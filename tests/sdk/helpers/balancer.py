@@ -10,7 +10,7 @@ from waiting import LIMIT, until
 
 ADMIN = 9600
 # The ports of the clients and adapters, and of the admin listener.
-PORTS = (443, 1883, 5671, 7443, 8883, ADMIN)
+PORTS = (443, 1883, 5671, 7443, 8883, 9093, ADMIN)
 # The port of haproxy's runtime API.
 CONTROL = 9699
 

@@ -10,7 +10,16 @@ from balancer import Balancer
 from hub_process import HubProcess
 from waiting import until
 
-LISTENERS = {"mqtt": 1883, "mqtts": 8883, "amqps": 5671, "https": 443, "gateway": 7443, "admin": 9600, "cluster": 7400}
+LISTENERS = {
+    "mqtt": 1883,
+    "mqtts": 8883,
+    "amqps": 5671,
+    "kafka": 9093,
+    "https": 443,
+    "gateway": 7443,
+    "admin": 9600,
+    "cluster": 7400,
+}
 NODES = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
 
 
@@ -21,7 +30,9 @@ class Node(HubProcess):
     def __init__(self, number, addresses, data, log, *flags, token, env=None, founders=None):
         self.number = number
         self.address = addresses[number]
-        listeners = [f"--{name}-listen={self.address}:{port}" for name, port in LISTENERS.items()]
+        listeners = [f"--{name}-listen={self.address}:{port}" for name, port in LISTENERS.items() if name != "kafka"]
+        # Version 0.1, which the upgrade test runs, would refuse the flag.
+        env = {"IRONHUB_KAFKA_LISTEN": f"{self.address}:{LISTENERS['kafka']}", **(env or {})}
         members = ",".join(f"{address}:{LISTENERS['cluster']}" for address in list(addresses.values())[:founders])
         super().__init__(
             data,

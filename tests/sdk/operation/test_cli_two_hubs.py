@@ -13,7 +13,7 @@ from hub_process import HubProcess
 from waiting import until
 
 pytestmark = pytest.mark.one_node("the choice of a hub does not depend on its nodes")
-LISTENERS = [f"--{name}-listen=127.0.0.1:0" for name in ("mqtt", "mqtts", "amqps", "https", "admin")]
+LISTENERS = [f"--{name}-listen=127.0.0.1:0" for name in ("mqtt", "mqtts", "amqps", "https", "kafka", "admin")]
 
 
 def start(process):

@@ -105,7 +105,7 @@ def test_sigint_exits_with_0(new_hub):
 
 def test_data_directory_in_use_is_refused(new_hub):
     hub = new_hub().start()
-    off = [f"--{name}-listen=off" for name in ("mqtt", "mqtts", "amqps", "https", "admin")]
+    off = [f"--{name}-listen=off" for name in ("mqtt", "mqtts", "amqps", "https", "kafka", "admin")]
     output = run("serve", "--data-dir", str(hub.data), *off, expect=1, cwd=hub.data.parent)
     assert str(hub.data) in output or "in use" in output or "lock" in output.lower(), output
     assert admin("/health/ready")[0] == 200
@@ -166,6 +166,7 @@ def test_version_and_help_are_printed(tmp_path):
         "--mqtts-listen",
         "--amqps-listen",
         "--https-listen",
+        "--kafka-listen",
         "--admin-listen",
     ):
         assert flag in output

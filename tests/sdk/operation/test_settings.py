@@ -15,6 +15,7 @@ from hub import admin
 from mqtt import Mqtt
 from raw_amqp import Amqp
 from raw_device import Cbs
+from raw_kafka import SASL_HANDSHAKE, Kafka
 from raw_service import service_token
 from waiting import LIMIT
 
@@ -58,6 +59,7 @@ async def test_clients_without_a_handshake_are_disconnected(new_hub):
     hub = new_hub("--limits-handshake-seconds", "2").start()
     device = hub.device("patient")
     bystander = await Mqtt.connect(device)
+    consumer = Kafka.connect(hub)
 
     async def connect(port, first):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -79,9 +81,15 @@ async def test_clients_without_a_handshake_are_disconnected(new_hub):
         await connection.close()
 
     beginnings = (b"", b"\x10\x00", b"GET / HTTP/1.0\r\n\r\n", b"\x16\x03\x01" + struct.pack(">H", 512))
-    await asyncio.gather(log_in_late(), *(connect(port, first) for port in (8883, 5671, 443) for first in beginnings))
-    # This client completes the TLS handshake, but sends no CONNECT.
+    await asyncio.gather(
+        log_in_late(), *(connect(port, first) for port in (8883, 5671, 9093, 443) for first in beginnings)
+    )
+    # These clients complete the TLS handshake, but send no credentials.
+    kafka = Kafka(hub)
+    kafka.call(SASL_HANDSHAKE, "PLAIN")
     await (await Mqtt.open(hub)).until_closed()
+    kafka.until_closed()
+    assert consumer.list_topics()
     await bystander.send_acked(device.topic, "still here")
     await bystander.disconnect()
     assert admin("/health/live")[0] == 200

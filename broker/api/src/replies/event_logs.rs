@@ -33,6 +33,7 @@ pub struct EventLogStatus {
 #[serde(rename_all = "camelCase")]
 pub struct GroupLag {
     pub name: String,
+    pub protocol: GroupProtocol,
     pub state: GroupState,
     /// Set while the lag is a problem.
     pub behind_since: Option<UnixMs>,
@@ -42,6 +43,24 @@ pub struct GroupLag {
     pub lag: Lag,
     /// Empty for an unused group.
     pub partitions: Vec<PartitionLag>,
+}
+
+/// Each protocol has its own groups, so two groups can have the same name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum GroupProtocol {
+    #[default]
+    Amqp,
+    Kafka,
+}
+
+impl GroupProtocol {
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Amqp => "amqp",
+            Self::Kafka => "kafka",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +89,7 @@ pub struct PartitionLag {
     pub lag: Lag,
 }
 
-/// An event counts as read when the hub has sent it to a receiver.
+/// An event counts as read when the hub has sent it to an AMQP receiver, or when a Kafka group has committed a later offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Lag {

@@ -13,6 +13,7 @@ pub mod event_logs;
 pub mod fleet;
 pub mod identities;
 pub mod inspection;
+pub mod kafka;
 pub mod keys;
 pub mod management;
 pub mod provisioning;

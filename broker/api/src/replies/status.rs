@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::MissingNode;
 use super::changes::HubChange;
 use super::cluster::{ClusterStatus, NodeDetails, NodeState};
+use super::event_logs::GroupProtocol;
 
 /// `GET /health/ready` of the admin listener.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -92,6 +93,9 @@ pub struct DestinationStatus {
     #[serde(rename = "type")]
     pub kind: String,
     pub consumer_group: Option<String>,
+    /// The protocol of the consumer group.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<GroupProtocol>,
     pub readers: u32,
     /// The number of partitions that the consumer group has read.
     pub partitions: usize,

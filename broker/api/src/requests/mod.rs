@@ -9,6 +9,7 @@ pub mod fleet;
 pub mod hub;
 pub mod inspection;
 pub mod jobs;
+pub mod kafka;
 pub mod nodes;
 pub mod notices;
 pub mod provisioning;

@@ -8,7 +8,7 @@ use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::c2d::{Delivery, LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::device_log::Client;
-use ironhub_domain::event::{AuthMethod, D2cMessage};
+use ironhub_domain::event::{AuthMethod, D2cMessage, TableKey};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::MethodAnswer;
@@ -124,6 +124,8 @@ pub enum SessionRequest {
         auth: AuthMethod,
         /// As in [`OpenSession`].
         model_id: Option<String>,
+        /// As in [`Batch`].
+        table_key: Option<TableKey>,
     },
 }
 
@@ -134,7 +136,7 @@ choice!(SessionRequest {
     4 PatchReported { 1 patch, 2 if_version, 3 number, 4 is_repeated },
     5 Store(session),
     6 Renew(credentials),
-    7 PublishWill { 1 message, 2 auth, 3 model_id }
+    7 PublishWill { 1 message, 2 auth, 3 model_id, 4 table_key }
 });
 
 /// Messages of one sender that are stored together.
@@ -142,9 +144,12 @@ choice!(SessionRequest {
 pub struct Batch {
     /// At least one.
     pub messages: Vec<D2cMessage>,
+    /// The key of the first message, if the batch can be repeated and the hub has a PostgreSQL endpoint.
+    pub table_key: Option<TableKey>,
 }
 
-message!(Batch { 1 messages });
+message!(Batch { 1 messages, 2 table_key });
+message!(TableKey { 1 time, 2 id });
 
 /// The successful result of a request of a session.
 #[derive(Clone, Debug)]

@@ -7,6 +7,7 @@ mod error;
 mod identity;
 mod import;
 mod job;
+mod kafka;
 mod message;
 mod notice;
 mod partition;

@@ -2,6 +2,8 @@
 
 use std::mem::discriminant;
 
+use ironhub_api::replies::event_logs::GroupProtocol;
+use ironhub_api::replies::kafka::OffsetChange;
 use ironhub_client::blobs::BlobContainer;
 use ironhub_client::{ClientError, RestClient};
 use ironhub_domain::hub_settings::HubSettings;
@@ -43,12 +45,36 @@ async fn describe_devices(rest: &RestClient, rights: &str) -> Effect {
 pub(crate) async fn delete_consumer_group(rest: &RestClient, name: &str) -> Effect {
     let status = rest.status().await?;
     let own = status.destinations.iter().flatten().filter(|destination| {
-        destination.consumer_group.as_ref().is_some_and(|group| group.eq_ignore_ascii_case(name))
+        destination.protocol != Some(GroupProtocol::Kafka)
+            && destination
+                .consumer_group
+                .as_ref()
+                .is_some_and(|group| group.eq_ignore_ascii_case(name))
     });
     let receivers: u64 = own.map(|destination| u64::from(destination.readers)).sum();
     Ok((receivers > 0).then(|| {
         format!("This disconnects {}. No message is deleted.", count(receivers, "receiver"))
     }))
+}
+
+/// The hub refuses to delete a group with members.
+pub(crate) async fn delete_kafka_group(rest: &RestClient, name: &str) -> Effect {
+    let group = rest.kafka_group(name).await?;
+    Ok((group.members.is_empty() && !group.logs.is_empty()).then(|| {
+        format!("This deletes the offsets of {name}. Its clients then start where their setting auto.offset.reset says.")
+    }))
+}
+
+pub(crate) fn reset_kafka_group(name: &str, changes: &[OffsetChange]) -> Option<String> {
+    let skipped = changes.iter().map(|change| change.skipped_events).sum();
+    let repeated = changes.iter().map(|change| change.repeated_events).sum();
+    (skipped > 0 || repeated > 0).then(|| {
+        format!(
+            "The group {name} skips {}, and reads {} again.",
+            count(skipped, "event"),
+            count(repeated, "event")
+        )
+    })
 }
 
 pub(crate) async fn delete_endpoint(rest: &RestClient, name: &str) -> Effect {
@@ -107,10 +133,6 @@ fn end_dead_letters(name: &str) -> String {
     )
 }
 
-fn has_dead_letters(endpoint: &EndpointKind) -> bool {
-    matches!(endpoint, EndpointKind::Webhook(webhook) if webhook.dead_letters.is_some())
-}
-
 /// For a route that is deleted, disabled or replaced. The fallback route catches only telemetry.
 pub(crate) async fn end_route(rest: &RestClient, name: &str) -> Effect {
     let RoutingView { routes, fallback_route: fallback, .. } = &rest.routing().await?;
@@ -144,7 +166,7 @@ pub(crate) async fn replace_routing(rest: &RestClient, document: &Value) -> Effe
             Some(new) if discriminant(&new.kind) != discriminant(&old.kind) => {
                 sentences.extend(change_endpoint_type(rest, &old.name).await?);
             }
-            Some(new) if has_dead_letters(&old.kind) && !has_dead_letters(&new.kind) => {
+            Some(new) if old.kind.dead_letters().is_some() && new.kind.dead_letters().is_none() => {
                 sentences.push(end_dead_letters(&old.name));
             }
             Some(_) => {}

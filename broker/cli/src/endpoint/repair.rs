@@ -7,6 +7,7 @@ use ironhub_api::replies::status::WebhookResponse;
 use ironhub_client::MessageFilter;
 use serde_json::{Value, json};
 
+use super::postgres::PostgresSettings;
 use super::{EXAMPLES, NamedArgs, WebhookSettings, describe_health};
 use crate::confirmation::count;
 use crate::duration::parse_seconds;
@@ -33,7 +34,7 @@ pub enum RepairCommand {
     Resume(NamedArgs),
     /// Make the next attempt now
     Retry(NamedArgs),
-    /// List the dead letters of a webhook, the newest first
+    /// List the dead letters of an endpoint, the newest first
     DeadLetters {
         /// Only those with this text in their body, their device id or a property
         #[arg(long, value_name = "TEXT")]
@@ -44,7 +45,7 @@ pub enum RepairCommand {
         #[command(flatten)]
         report: ReportArgs,
     },
-    /// Send the dead letters of a webhook again, and those of other webhooks with the same dead-letter endpoint
+    /// Send the dead letters of an endpoint again, and those of other endpoints with the same dead-letter endpoint
     Redeliver(NamedArgs),
 }
 
@@ -59,7 +60,7 @@ pub struct ReportArgs {
 
 #[derive(Clone, Debug, Args)]
 pub struct ChangeArgs {
-    /// URL of a webhook. With another server, give or remove all headers
+    /// URL of a webhook or database. With another server, give the headers or the password again
     #[arg(long, value_name = "URL")]
     pub url: Option<String>,
     /// Secret that signs the requests of a webhook
@@ -82,14 +83,21 @@ pub struct ChangeArgs {
     /// Time for which a storage endpoint collects messages for a blob
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub batch_interval: Option<u64>,
+    /// Table of a PostgreSQL endpoint
+    #[arg(long, value_name = "TABLE")]
+    pub table: Option<String>,
+    #[command(flatten)]
+    pub postgres: PostgresSettings,
     #[command(flatten)]
     pub report: ReportArgs,
 }
 
 impl ChangeArgs {
     /// A JSON merge patch, in which null removes a member.
-    fn to_patch(&self) -> Value {
+    fn to_patch(&self) -> Result<Value, CommandError> {
         let mut patch = self.settings.to_json();
+        self.postgres.add_to(&mut patch)?;
+        patch["table"] = json!(self.table);
         patch["url"] = json!(self.url);
         patch["secret"] = json!(self.secret);
         patch["containerName"] = json!(self.container);
@@ -106,7 +114,7 @@ impl ChangeArgs {
         if let Value::Object(members) = &mut patch {
             members.retain(|name, value| !value.is_null() || is_removed(name));
         }
-        patch
+        Ok(patch)
     }
 }
 
@@ -179,7 +187,7 @@ fn describe_response(response: &Option<WebhookResponse>) -> String {
 
 async fn update(args: &ChangeArgs) -> Result<(), CommandError> {
     let NamedArgs { name, connection } = &args.report.endpoint;
-    let patch = args.to_patch();
+    let patch = args.to_patch()?;
     if patch == json!({}) {
         return Err(CommandError::Usage("give an option to change, such as --url".into()));
     }
@@ -190,7 +198,7 @@ async fn update(args: &ChangeArgs) -> Result<(), CommandError> {
 
 async fn test(args: &ChangeArgs) -> Result<(), CommandError> {
     let NamedArgs { name, connection } = &args.report.endpoint;
-    let result = connection.rest()?.test_endpoint(name, &args.to_patch()).await?;
+    let result = connection.rest()?.test_endpoint(name, &args.to_patch()?).await?;
     if args.report.json {
         print_json(&result)?;
     } else {

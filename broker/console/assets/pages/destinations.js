@@ -6,15 +6,22 @@ import { ago, clock, count, duration, number, visible } from "../parts/format.js
 import { h } from "../parts/render.js";
 import { address, app, now } from "../parts/state.js";
 
-export const TYPES = { eventLog: "event log", webhook: "webhook", storage: "blob storage" };
+export const TYPES = {
+  eventLog: "event log",
+  webhook: "webhook",
+  storage: "blob storage",
+  postgres: "PostgreSQL table",
+};
 export const BUILT_IN = "events";
 /** The lists of endpoints in the routing document. */
-const LISTS = { eventHubs: "eventLog", webhooks: "webhook", storageContainers: "storage" };
+const LISTS = { eventHubs: "eventLog", webhooks: "webhook", storageContainers: "storage", postgresTables: "postgres" };
 
 /** The routing document with its `etag`, and with all endpoints in one list. Only for owners. @param {AbortSignal} [signal] */
 export async function readRouting(signal) {
   const { json, headers } = await exchange("GET", "/routing", { signal });
-  const own = Object.entries(LISTS).flatMap(([list, type]) => json.endpoints[list].map((it) => ({ ...it, type })));
+  const own = Object.entries(LISTS).flatMap(([list, type]) =>
+    (json.endpoints[list] ?? []).map((it) => ({ ...it, type })),
+  );
   return { ...json, endpoints: [{ name: BUILT_IN, type: "eventLog" }, ...own], etag: headers.get("etag") };
 }
 
@@ -33,13 +40,39 @@ export function listUsers(list, name) {
   return list.filter(({ endpointNames }) => endpointNames.some((used) => isSame(used, name)));
 }
 
+/** Whether an endpoint can refuse single messages. @param {{type: string}} endpoint */
+export function hasDeadLetters({ type }) {
+  return type === "webhook" || type === "postgres";
+}
+
+/** The endpoints that can store dead letters, as the options of a field. @param {any} routing */
+export function listDeadLetterChoices({ endpoints }) {
+  return Object.fromEntries(endpoints.filter((it) => !hasDeadLetters(it)).map(({ name }) => [name, name]));
+}
+
+/** The names under which clients read an event log. @param {string} log */
+export function describeAccess(log) {
+  const { hostname } = app.access;
+  // Some SDKs do not accept a host name without a dot.
+  const endpoint = `sb://${isSame(hostname, "localhost") ? "127.0.0.1" : hostname}/`;
+  const entity = isSame(log, BUILT_IN) ? hostname.split(".")[0] : log;
+  const connectionString = `Endpoint=${endpoint};SharedAccessKeyName=service;SharedAccessKey=KEY;EntityPath=${entity}`;
+  return { endpoint, entity, connectionString };
+}
+
+/** An AMQP group and a Kafka group can have the same name. @param {string} log @param {string} group @param {string} protocol */
+export function groupLabel(log, group, protocol) {
+  return protocol === "kafka" ? h("span.wrap", `${log} / ${visible(group)} (Kafka)`) : `${log} / ${group}`;
+}
+
 /** Returns a function that reloads the page and the status, which has the states. @param {import("../parts/state.js").Visit} visit */
 export function refresher(visit) {
   return () => (visit.refresh(), app.status.refresh());
 }
 
-/** @param {{name: string, type: string, consumerGroup?: string}} destination */
-export function destinationAddress({ name, type, consumerGroup }) {
+/** @param {{name: string, type: string, consumerGroup?: string, protocol?: string}} destination */
+export function destinationAddress({ name, type, consumerGroup, protocol }) {
+  if (consumerGroup && protocol === "kafka") return address("kafka-group", { id: consumerGroup });
   return address(type === "eventLog" ? "event-log" : "endpoint", { id: name, group: consumerGroup });
 }
 
@@ -51,7 +84,7 @@ export function endpointLinks({ endpoints }, names) {
   ]);
 }
 
-/** The routes and webhooks from which an endpoint gets messages. @param {any} routing @param {string} name */
+/** The routes and other endpoints from which an endpoint gets messages. @param {any} routing @param {string} name */
 export function sourceLinks(routing, name) {
   const routes = listUsers([...routing.routes, routing.fallbackRoute], name).map((it) =>
     h(
@@ -61,12 +94,10 @@ export function sourceLinks(routing, name) {
       !it.isEnabled && ", disabled",
     ),
   );
-  const webhooks = routing.endpoints
+  const senders = routing.endpoints
     .filter((it) => isSame(name, it.deadLetterEndpointName))
     .map((it) => h("p", "Dead letters of ", endpointLinks(routing, [it.name])));
-  return routes.length || webhooks.length
-    ? [routes, webhooks]
-    : h("a.link", { href: address("routes") }, "No route yet");
+  return routes.length || senders.length ? [routes, senders] : h("a.link", { href: address("routes") }, "No route yet");
 }
 
 /** "in 25 min (14:31)". @param {string} time */
@@ -99,8 +130,8 @@ export function listTroubles(names) {
 }
 
 /** @param {any} destination */
-function isUsed({ health, partitions, waiting }) {
-  return Boolean(health || partitions || waiting);
+function isUsed({ health, partitions, waiting, readers }) {
+  return Boolean(health || partitions || waiting || readers);
 }
 
 /** @param {any[] | null} destinations rows of the status */
@@ -114,10 +145,10 @@ export function destinationsView(destinations) {
     "Destinations",
     ["Destination", "State", "Type", ">Waiting", ">Behind"],
     shown.map((it) => ({
-      key: `${it.name} ${it.consumerGroup}`,
+      key: `${it.name} ${it.protocol} ${it.consumerGroup}`,
       href: destinationAddress(it),
       cells: [
-        [it.name, it.consumerGroup && ` / ${it.consumerGroup}`],
+        it.consumerGroup ? groupLabel(it.name, it.consumerGroup, it.protocol) : it.name,
         it.health ? deliveryState(it.health) : readingState(it),
         h("span.quiet", TYPES[it.type]),
         isUsed(it) && number(it.waiting),
@@ -134,9 +165,10 @@ function deliveryState({ isPaused, healthStatus, lastKnownError, delivered, back
   return delivered || backlog ? state("good", "Delivering") : state("off", "Nothing to deliver yet");
 }
 
-/** @param {{readers: number, isBehind: boolean, lastActiveTime: string}} group */
-export function readingState({ readers, isBehind, lastActiveTime }) {
-  if (readers)
-    return state(isBehind ? "warn" : "good", `${isBehind ? "Behind" : "Reading"}, ${count(readers, "receiver")}`);
+/** @param {{readers: number, isBehind: boolean, lastActiveTime: string, protocol?: string}} group */
+export function readingState({ readers, isBehind, lastActiveTime, protocol }) {
+  // For a Kafka group, the hub counts the assigned partitions.
+  const unit = protocol === "kafka" ? "partition" : "receiver";
+  if (readers) return state(isBehind ? "warn" : "good", `${isBehind ? "Behind" : "Reading"}, ${count(readers, unit)}`);
   return state(isBehind ? "warn" : "off", lastActiveTime ? `Stopped, last read ${ago(lastActiveTime)}` : "No receiver");
 }

@@ -1,4 +1,4 @@
-// Does this webhook or storage endpoint get its messages? If not, why, and how much time is left?
+// Does this webhook, database or storage endpoint get its messages? If not, why, and how much time is left?
 
 import { call, path } from "../parts/api.js";
 import {
@@ -25,6 +25,7 @@ import {
   endpointLinks,
   findNamed,
   findTrouble,
+  hasDeadLetters,
   listUsers,
   readRouting,
   refresher,
@@ -40,12 +41,13 @@ import {
 } from "./endpoint_actions.js";
 import { editEndpoint } from "./endpoint_forms.js";
 import { messageList, searchCommand } from "./message_list.js";
+import { BODY_FORMATS } from "./postgres_forms.js";
 
 const STORAGE_TABS = {
   delivery: { label: "Delivery", open: (_visit, found) => () => deliveryView(found.data) },
   waiting: { label: "Waiting messages", role: "operator", open: waitingTab },
 };
-const WEBHOOK_TABS = {
+const ALL_TABS = {
   ...STORAGE_TABS,
   "dead-letters": { label: "Dead letters", role: "owner", open: deadLettersTab },
 };
@@ -62,7 +64,7 @@ export function endpoint(visit) {
     if (!record) return head(["The endpoint ", name, " does not exist."]);
     if (!health)
       return head([name, " is an event log."], h("a.link", { href: destinationAddress(record) }, "Show the event log"));
-    const all = record.type === "webhook" ? WEBHOOK_TABS : STORAGE_TABS;
+    const all = hasDeadLetters(record) ? ALL_TABS : STORAGE_TABS;
     const { kind, text } = findTrouble({ health }) ?? describeWork(health);
     const place = record.url ?? record.containerName ?? record.containerUri;
     return [
@@ -92,7 +94,7 @@ export function endpoint(visit) {
   return {
     title: id,
     parent,
-    command: () => commands()[currentTab(visit, WEBHOOK_TABS)],
+    command: () => commands()[currentTab(visit, ALL_TABS)],
     view: () => [crumbs([["Routes", parent]], id), whenLoaded(found, view)],
   };
 }
@@ -158,7 +160,7 @@ function deliveryView({ record, health, routing }) {
           health.lastKnownErrorTime && h("small", `last ${ago(health.lastKnownErrorTime)}`),
         ],
       ],
-      ["Dead letters", record.type === "webhook" && number(health.deadLettered)],
+      ["Dead letters", hasDeadLetters(record) && number(health.deadLettered)],
       ["Dropped", h(health.dropped ? "span.bad-text" : "span", number(health.dropped))],
     ]),
   );
@@ -174,27 +176,37 @@ function deliveryView({ record, health, routing }) {
 }
 
 /** @param {any} routing @param {any} it */
+function listOwnSettings(routing, it) {
+  if (it.type === "webhook")
+    return [
+      ["Headers", Object.keys(it.headers ?? {}).join(", ")],
+      ["Timeout", duration(it.timeoutInSeconds)],
+      ["Attempts", it.maxDeliveryCount ? `At most ${it.maxDeliveryCount}` : "Until the retention time ends"],
+      [
+        "Between attempts",
+        [...new Set([it.retryDelayInSeconds, it.maxRetryDelayInSeconds])].map(duration).join(", growing to "),
+      ],
+      [
+        "Undeliverable messages",
+        it.deadLetterEndpointName ? ["Go to ", endpointLinks(routing, [it.deadLetterEndpointName])] : "Are dropped",
+      ],
+    ];
+  if (it.type === "postgres")
+    return [
+      ["Table", [h("code", it.table), it.createTable && ", created if it is missing"]],
+      ["Password", it.password ? "Stored" : "None"],
+      ["Bodies", BODY_FORMATS[it.bodyFormat]],
+      ["Refused messages", ["Go to ", endpointLinks(routing, [it.deadLetterEndpointName])]],
+    ];
+  return [
+    ["Format", it.encoding],
+    ["New blob", `After ${duration(it.batchFrequencyInSeconds)} or ${bytes(it.maxChunkSizeInBytes)}`],
+    ["Names", h("code", it.fileNameFormat)],
+  ];
+}
+
+/** @param {any} routing @param {any} it */
 function settingsView(routing, it) {
-  const own =
-    it.type === "webhook"
-      ? [
-          ["Headers", Object.keys(it.headers ?? {}).join(", ")],
-          ["Timeout", duration(it.timeoutInSeconds)],
-          ["Attempts", it.maxDeliveryCount ? `At most ${it.maxDeliveryCount}` : "Until the retention time ends"],
-          [
-            "Between attempts",
-            [...new Set([it.retryDelayInSeconds, it.maxRetryDelayInSeconds])].map(duration).join(", growing to "),
-          ],
-          [
-            "Undeliverable messages",
-            it.deadLetterEndpointName ? ["Go to ", endpointLinks(routing, [it.deadLetterEndpointName])] : "Are dropped",
-          ],
-        ]
-      : [
-          ["Format", it.encoding],
-          ["New blob", `After ${duration(it.batchFrequencyInSeconds)} or ${bytes(it.maxChunkSizeInBytes)}`],
-          ["Names", h("code", it.fileNameFormat)],
-        ];
   const added = listUsers(routing.enrichments, it.name)
     .map(({ key }) => key)
     .join(", ");
@@ -202,7 +214,11 @@ function settingsView(routing, it) {
   return section(
     "Settings",
     null,
-    facts("pairs", [["Messages from", sourceLinks(routing, it.name)], ["Enrichments", enrichments], ...own]),
+    facts("pairs", [
+      ["Messages from", sourceLinks(routing, it.name)],
+      ["Enrichments", enrichments],
+      ...listOwnSettings(routing, it),
+    ]),
   );
 }
 
@@ -256,7 +272,7 @@ function deadLettersTab(visit, found) {
         link,
         " until they expire, also after they were sent again. ",
         unsent != null && h("strong", `Not yet sent again: ${number(unsent)}.`),
-        unsent > 0 && listSharers(routing, record).length > 0 && " That includes those of other webhooks in this log.",
+        unsent > 0 && listSharers(routing, record).length > 0 && " That includes those of other endpoints in this log.",
       ),
       list(),
     );

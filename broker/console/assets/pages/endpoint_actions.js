@@ -6,10 +6,15 @@ import { confirmDeletion, openForm } from "../parts/dialog.js";
 import { colored, command, count, duration, indented, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, announce, app, go } from "../parts/state.js";
-import { findNamed, isSame, listUsers, readRouting } from "./destinations.js";
+import { TYPES, findNamed, isSame, listUsers, readRouting } from "./destinations.js";
 
 /** A test can take as long as the timeout of its webhook. */
 const TEST_SECONDS = 330;
+const TEST_TEXTS = {
+  webhook: "The hub sends a signed request with an empty list of messages.",
+  storage: "The hub writes an empty blob.",
+  postgres: "The hub connects to the database, and runs an insert without rows.",
+};
 
 /** @param {string} name @param {string} action @param {import("../parts/api.js").Options} [options] */
 function post(name, action, options) {
@@ -55,10 +60,7 @@ export function deliveryButtons({ name, type }, { isPaused }, refresh) {
   const test = () =>
     openForm({
       title: `Test the endpoint ${name}`,
-      text:
-        type === "webhook"
-          ? "The hub sends a signed request with an empty list of messages."
-          : "The hub writes an empty blob.",
+      text: TEST_TEXTS[type],
       submit: "Test",
       command: () => describe("test"),
       run: (_values, { signal }) => runTest(name, undefined, signal),
@@ -86,22 +88,22 @@ export function deliveryButtons({ name, type }, { isPaused }, refresh) {
   ];
 }
 
-/** The other webhooks with the same dead-letter endpoint. @param {any} routing @param {any} webhook */
+/** The other endpoints with the same dead-letter endpoint. @param {any} routing @param {any} endpoint */
 export function listSharers({ endpoints }, { name, deadLetterEndpointName: log }) {
   return endpoints.filter((it) => it.name !== name && isSame(log, it.deadLetterEndpointName)).map((it) => it.name);
 }
 
-/** @param {any} routing @param {any} webhook @param {() => void} refresh */
-export function redeliver(routing, webhook, refresh) {
-  const { name } = webhook;
-  const others = listSharers(routing, webhook);
+/** @param {any} routing @param {any} endpoint @param {() => void} refresh */
+export function redeliver(routing, endpoint, refresh) {
+  const { name } = endpoint;
+  const others = listSharers(routing, endpoint);
   openForm({
     title: "Send the dead letters again",
     text: "The search does not limit this. Those that were sent again before are left out. A message that fails again becomes a new dead letter.",
     effect: async (signal) => {
       const { waitingDeadLetters: unsent } = await call("GET", path`/routing/endpoints/${name}/health`, { signal });
       const shared = others.length
-        ? ` That includes those of ${others.join(" and ")}, which are in the same event log. Each goes to its own webhook.`
+        ? ` That includes those of ${others.join(" and ")}, which are in the same event log. Each goes to its own endpoint.`
         : "";
       return `This sends ${unsent == null ? "all new dead letters" : count(unsent, "dead letter")}.${shared}`;
     },
@@ -139,7 +141,9 @@ async function describeUsers(name, signal) {
   const users = [
     ...listUsers(routes, name).map((it) => `the route ${it.name}`),
     ...listUsers(enrichments, name).map((it) => `the enrichment ${it.key}`),
-    ...endpoints.filter((it) => isSame(name, it.deadLetterEndpointName)).map((it) => `the webhook ${it.name}`),
+    ...endpoints
+      .filter((it) => isSame(name, it.deadLetterEndpointName))
+      .map((it) => `the ${TYPES[it.type]} ${it.name}`),
   ];
   return users.length ? ` First remove it from ${users.join(" and ")}.` : "";
 }

@@ -1,12 +1,13 @@
 // Creates and edits endpoints.
 
 import { call, ifMatch, path } from "../parts/api.js";
-import { snippet } from "../parts/controls.js";
+import { failure, snippet } from "../parts/controls.js";
 import { openForm, questioner } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { findNamed, isSame, readRouting } from "./destinations.js";
+import { findNamed, isSame, listDeadLetterChoices, readRouting } from "./destinations.js";
 import { runTest } from "./endpoint_actions.js";
+import { editPostgres, postgresChanges, postgresFields, postgresOptions } from "./postgres_forms.js";
 
 /** The choice of a new event log for dead letters. No endpoint can have this name. */
 const NEW_LOG = "+";
@@ -15,12 +16,11 @@ const URL_HINT = "An address on the hub's own machine or in a private network ma
 const HIDDEN_QUERY = "?****";
 
 /** @param {any} routing @returns {import("../parts/dialog.js").Field} */
-function deadLettersField({ endpoints }) {
-  const stores = endpoints.filter(({ type }) => type !== "webhook").map(({ name }) => [name, name]);
+function deadLettersField(routing) {
   const options = {
     "": "nowhere; they are dropped",
     [NEW_LOG]: "a new event log for dead letters",
-    ...Object.fromEntries(stores),
+    ...listDeadLetterChoices(routing),
   };
   return { name: "deadLetters", label: "Undeliverable messages go to", type: "select", options, value: "" };
 }
@@ -52,10 +52,12 @@ async function saveWithLog(webhook, choice, save) {
 
 /** @param {() => void} refresh */
 export async function createEndpoint(refresh, initialType = "webhook") {
+  const routing = await readRouting();
   const isWebhook = ({ type }) => type === "webhook";
   const options = {
     webhook: "Webhook",
-    "event-log": "Event log, for Event Hubs clients",
+    "event-log": "Event log, for Event Hubs and Kafka clients",
+    postgres: "PostgreSQL table",
     storage: "Blobs in the hub's storage",
   };
   openForm({
@@ -72,7 +74,7 @@ export async function createEndpoint(refresh, initialType = "webhook") {
         when: isWebhook,
       },
       {
-        ...deadLettersField(await readRouting()),
+        ...deadLettersField(routing),
         hint: "While the server fails, the hub retries until the retention time ends.",
         when: isWebhook,
       },
@@ -83,9 +85,10 @@ export async function createEndpoint(refresh, initialType = "webhook") {
         hint: "Lower-case letters, digits and hyphens",
         when: ({ type }) => type === "storage",
       },
+      ...postgresFields(routing).map((field) => ({ ...field, when: ({ type }) => type === "postgres" })),
     ],
     submit: "Create",
-    command: ({ name, type, url, authorization, deadLetters, container }) =>
+    command: ({ name, type, url, authorization, deadLetters, container, ...rest }) =>
       command(
         `endpoint create ${type}`,
         [name || "NAME"],
@@ -96,9 +99,16 @@ export async function createEndpoint(refresh, initialType = "webhook") {
             "dead-letters": nameDeadLetters(name || "NAME", deadLetters),
           },
           storage: { container: container || "NAME" },
+          postgres: postgresOptions({ url: "URL", table: "TABLE", ...postgresChanges(rest) }),
         }[type],
       ),
-    run: async ({ name, type, url, authorization, deadLetters, container }) => {
+    run: async ({ name, type, url, authorization, deadLetters, container, ...rest }, { signal }) => {
+      if (type === "postgres") {
+        await addEndpoint(name, { type: "postgresTable", ...postgresChanges(rest) }).finally(refresh);
+        // The test also creates the table.
+        const tested = await runTest(name, undefined, signal).catch(failure);
+        return [h("p", `The endpoint ${name} is created. It needs a route.`), tested];
+      }
       if (type !== "webhook") {
         await addEndpoint(
           name,
@@ -229,6 +239,7 @@ function updateCommand(name, { headers = {}, ...patch }) {
 /** @param {any} routing @param {any} endpoint @param {() => void} refresh */
 export function editEndpoint(routing, endpoint, refresh, { keepsDeadLetters = false } = {}) {
   const { name, type } = endpoint;
+  if (type === "postgres") return editPostgres(routing, endpoint, refresh);
   const log = findNamed(routing.endpoints, endpoint.deadLetterEndpointName)?.name ?? "";
   const ask = questioner();
   openForm({

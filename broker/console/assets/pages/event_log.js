@@ -1,4 +1,4 @@
-// One event log with its events, and one of its consumer groups with its partitions.
+// One event log with its events, and one of its AMQP consumer groups with its partitions.
 
 import { call, path } from "../parts/api.js";
 import {
@@ -18,22 +18,36 @@ import {
 import { confirmDeletion, openForm } from "../parts/dialog.js";
 import { ago, bytes, command, count, duration, number, sentence, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { address, app, go, hasRole } from "../parts/state.js";
-import { BUILT_IN, describeDeadline, findNamed, isSame, readRouting, refresher, sourceLinks } from "./destinations.js";
+import { address, go, hasRole } from "../parts/state.js";
+import {
+  BUILT_IN,
+  describeAccess,
+  describeDeadline,
+  findNamed,
+  readRouting,
+  refresher,
+  sourceLinks,
+} from "./destinations.js";
 import { deleteButton } from "./endpoint_actions.js";
 import {
   describeGroup,
   describeGroups,
   groupState,
   groupsView,
+  listAmqpGroups,
   missingPartitionsView,
   readLogs,
 } from "./event_logs.js";
+import { kafkaClientsTab } from "./kafka_groups.js";
 import { messageList, searchCommand } from "./message_list.js";
 
 const TABS = {
   groups: { label: "Receivers", open: receiversTab },
   events: { label: "Events", role: "operator", open: eventsTab },
+  kafka: {
+    label: "Kafka clients",
+    open: (visit, list) => kafkaClientsTab(visit, findNamed(list.data.logs, visit.params.id).name),
+  },
 };
 
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
@@ -104,10 +118,7 @@ function receiversTab(visit, list) {
 
 /** @param {string} log */
 function connectView(log) {
-  const { hostname } = app.access;
-  // Some SDKs do not accept a host name without a dot.
-  const endpoint = `sb://${isSame(hostname, "localhost") ? "127.0.0.1" : hostname}/`;
-  const entity = isSame(log, BUILT_IN) ? hostname.split(".")[0] : log;
+  const { endpoint, entity, connectionString } = describeAccess(log);
   return section(
     "Connect a back end",
     null,
@@ -115,17 +126,14 @@ function connectView(log) {
       ["Event Hubs-compatible endpoint", h("code", endpoint)],
       ["Event Hubs-compatible name", h("code", entity)],
     ]),
-    snippet(
-      `Endpoint=${endpoint};SharedAccessKeyName=service;SharedAccessKey=KEY;EntityPath=${entity}`,
-      "the connection string",
-    ),
+    snippet(connectionString, "the connection string"),
     h("p.empty", sentence("Replace KEY with the key that `ironhub policy show service` prints.")),
   );
 }
 
 /** @param {any} log @param {string} name @param {() => void} refresh */
 function groupView(log, name, refresh) {
-  const group = findNamed(log.groups, name);
+  const group = findNamed(listAmqpGroups(log.groups), name);
   if (!group) return head(["The consumer group ", h("span.mono", visible(name)), " does not exist."]);
   const heading = head(describeGroup(group), groupState(group), groupButtons(group, refresh));
   if (group.state === "unused") return [heading, connectView(log.name)];
@@ -209,7 +217,7 @@ function groupButtons({ name, log, state: current }, refresh) {
       text: "It is removed from all event logs. No message is deleted.",
       effect: async (signal) => {
         const { logs } = await readLogs(signal);
-        const receivers = logs.reduce((sum, { groups }) => sum + findNamed(groups, name).receivers, 0);
+        const receivers = logs.reduce((sum, { groups }) => sum + findNamed(listAmqpGroups(groups), name).receivers, 0);
         return `This disconnects ${count(receivers, "receiver")}.`;
       },
       command: lines.remove,

@@ -3,30 +3,38 @@
 import { call, path } from "../parts/api.js";
 import { button, head, recordList, section, state, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { bytes, capital, command, count, duration, number, word } from "../parts/format.js";
+import { bytes, capital, command, count, duration, number, visible, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, hasRole } from "../parts/state.js";
-import { describeDeadline, readingState, refresher } from "./destinations.js";
+import { describeDeadline, destinationAddress, groupLabel, readingState, refresher } from "./destinations.js";
 import { createEndpoint } from "./endpoint_forms.js";
+import { kafkaGroupList } from "./kafka_groups.js";
 
-/** Each group also gets the name of its `log`. @param {AbortSignal} signal */
+/** Each group also gets the name of its `log`. @param {AbortSignal} [signal] */
 export async function readLogs(signal) {
   const list = await call("GET", "/eventLogs", { signal });
   for (const log of list.logs) for (const group of log.groups) group.log = log.name;
   return list;
 }
 
+/** @param {any[]} groups */
+export function listAmqpGroups(groups) {
+  return groups.filter(({ protocol }) => protocol !== "kafka");
+}
+
 /** @param {import("../parts/state.js").Visit} visit @returns {import("../parts/state.js").Page} */
 export function eventLogs(visit) {
   const list = visit.poll(readLogs, 3);
+  const kafkaGroups = kafkaGroupList(visit);
   const refresh = refresher(visit);
   const view = ({ logs, retentionSeconds }) => {
     const used = logs.flatMap(({ groups }) => groups).filter((it) => it.state !== "unused");
-    // Each group exists in each log. One that reads none is listed with the built-in log.
-    const unused = logs[0].groups.filter(({ name }) => !used.some((it) => it.name === name));
+    const amqp = listAmqpGroups(used);
+    // Each AMQP group exists in each log. One that reads none is listed with the built-in log.
+    const unused = listAmqpGroups(logs[0].groups).filter(({ name }) => !amqp.some((it) => it.name === name));
     return [
       head(describeGroups(used), [
-        `Back ends read these logs with an Event Hubs client. Events expire after ${duration(retentionSeconds)}, read or not. `,
+        `Back ends read these logs with an Event Hubs or Kafka client. Events expire after ${duration(retentionSeconds)}, read or not. `,
         hasRole("owner") && h("a.link", { href: address("settings", { q: "events." }) }, "Change the limits"),
       ]),
       section(
@@ -38,7 +46,8 @@ export function eventLogs(visit) {
         recordList("Event logs", ["Event log", "State", ">Events", ">Size"], logs.map(logRow)),
         logs.map(missingPartitionsView),
       ),
-      groupsView([...used, ...unused], refresh),
+      groupsView([...amqp, ...unused], refresh),
+      kafkaGroups(),
     ];
   };
   return {
@@ -61,11 +70,17 @@ export function describeGroups(groups) {
 }
 
 /** @param {any} group */
-export function describeGroup({ name, log, state: current, behindSince, lagSeconds }) {
+export function describeGroup({ name, log, protocol, state: current, behindSince, lagSeconds }) {
   if (current === "neverRead") return ["Nobody has read ", h("span.mono", log), " yet."];
   const reading = behindSince ? `is ${duration(lagSeconds)} behind in` : "keeps up with";
   const text = { unused: "does not read", stopped: "has stopped reading", reading }[current];
-  return [h("span.mono", name), ` ${text} `, h("span.mono", log), "."];
+  return [
+    protocol === "kafka" && "The Kafka group ",
+    h("span.mono", visible(name)),
+    ` ${text} `,
+    h("span.mono", log),
+    ".",
+  ];
 }
 
 /** @param {any} log */
@@ -89,17 +104,17 @@ export function missingPartitionsView({ name, missingPartitions: missing }) {
 }
 
 /** @param {any} group */
-export function groupState({ receivers, behindSince, lastActiveTime }) {
-  return readingState({ readers: receivers, isBehind: Boolean(behindSince), lastActiveTime });
+export function groupState({ receivers, behindSince, lastActiveTime, protocol }) {
+  return readingState({ readers: receivers, isBehind: Boolean(behindSince), lastActiveTime, protocol });
 }
 
 /** @param {any[]} groups @param {() => void} refresh */
 export function groupsView(groups, refresh) {
   const row = (/** @type {any} */ it) => ({
-    key: `${it.log} ${it.name}`,
-    href: address("event-log", { id: it.log, group: it.name }),
+    key: `${it.log} ${it.protocol} ${it.name}`,
+    href: destinationAddress({ name: it.log, type: "eventLog", consumerGroup: it.name, protocol: it.protocol }),
     cells: [
-      `${it.log} / ${it.name}`,
+      groupLabel(it.log, it.name, it.protocol),
       groupState(it),
       it.state !== "unused" && number(it.lagEvents),
       it.state !== "unused" && duration(it.lagSeconds),
@@ -122,7 +137,7 @@ export function groupsView(groups, refresh) {
 function createGroup(refresh) {
   openForm({
     title: "Create a consumer group",
-    text: "Each application that reads events needs its own.",
+    text: "Each application that reads events over AMQP needs its own. Kafka clients create their groups themselves.",
     fields: [{ name: "name", label: "Name", required: true }],
     submit: "Create",
     command: ({ name }) => command("consumer-group create", [name || "NAME"]),

@@ -46,7 +46,7 @@ export function message(visit) {
   const missingView = () =>
     head(
       "The hub no longer has this message.",
-      "It keeps messages in event logs until they expire, and for webhooks and blobs until they are delivered. It also records a device for ten minutes after somebody has watched it.",
+      "It keeps messages in event logs until they expire, and for other endpoints until they are delivered. It also records a device for ten minutes after somebody has watched it.",
     );
   return {
     title: "Message",
@@ -201,7 +201,7 @@ function destinationView(destination) {
   switch (current) {
     case "stored": {
       const groups = Object.entries(consumerGroups).map(([group, it]) =>
-        h("p", "The consumer group ", h("code", group), ` ${READING[it]}.`),
+        h("p", "The consumer group ", h("code", visible(group)), ` ${READING[it]}.`),
       );
       return [
         "good",
@@ -210,6 +210,7 @@ function destinationView(destination) {
       ];
     }
     case "delivered":
+      if (type === "postgres") return ["good", h("p", "The database has committed its row.")];
       return ["good", h("p", type === "storage" ? ["Written to ", h("code", detail)] : "The server has accepted it.")];
     case "dropped":
     case "deadLettered":

@@ -1,4 +1,4 @@
-// A searchable list of stored messages: of the whole hub, of one endpoint, or the dead letters of a webhook.
+// A searchable list of stored messages: of the whole hub, of one endpoint, or its dead letters.
 
 import { call, queryString } from "../parts/api.js";
 import { button, deviceLink, failure, recordList, waiting } from "../parts/controls.js";

@@ -16,7 +16,7 @@ export function messages(visit) {
     follows: true,
     empty: "No endpoint stores a message. Open a device to watch its messages as they arrive.",
     notFound:
-      "The hub knows no such message. It never arrived, was refused, matched no route, has expired, or went to a webhook or blob long ago.",
+      "The hub knows no such message. It never arrived, was refused, matched no route, has expired, or went to a webhook, database or blob long ago.",
   });
   const log = device && visit.poll((signal) => call("GET", path`/devices/${device}/log`, { signal }), 5);
   const view = () => [

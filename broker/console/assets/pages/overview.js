@@ -111,7 +111,7 @@ function listFigures({ figures, devices }, history) {
     { name: "delivered", label: "Reads and deliveries", note: "to all destinations", unit: "/s" },
     { name: "sent", label: "To devices", note: "messages and methods", unit: "/s" },
     { name: "refused", label: "Refused", note: "logins, messages, lost connections", unit: "/s", isBad: true },
-    hasBacklog && { name: "waiting", label: "Waiting", note: "for webhooks and storage" },
+    hasBacklog && { name: "waiting", label: "Waiting", note: "for delivery to endpoints" },
   ];
   return rows.filter(Boolean).map((row) => ({ ...row, value: figures[row.name] }));
 }

@@ -13,7 +13,9 @@ const keys = () => ["keys", address("hub", { tab: "keys" }), "owner"];
  */
 const PLACES = {
   ConsumerBehind: (subject) => {
-    const [id, group] = subject.split("/");
+    // LOG/GROUP or LOG/kafka/GROUP. Only the name of a Kafka group can contain slashes.
+    const [id, group, ...rest] = subject.split("/");
+    if (rest.length) return ["Kafka group", address("kafka-group", { id: rest.join("/") })];
     return ["consumer group", address("event-log", { id, group })];
   },
   EndpointFailing: endpoint,

@@ -152,7 +152,10 @@ function routesTab(visit, routing) {
       button("Create endpoint…", () => createEndpoint(refresh), { command: "ironhub endpoint list" }),
       endpointsView(),
       routing.data.endpoints.length === 1 &&
-        h("p.empty", "Create an endpoint to send messages to a webhook, to blobs, or to another event log."),
+        h(
+          "p.empty",
+          "Create an endpoint to send messages to a webhook, to a PostgreSQL table, to blobs, or to another event log.",
+        ),
     ),
   ];
 }

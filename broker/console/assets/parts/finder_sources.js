@@ -1,6 +1,7 @@
 // The things that "Find anything" finds by name.
 
 import { call, readRows } from "./api.js";
+import { visible } from "./format.js";
 import { listSettings } from "./setting_texts.js";
 import { address, app } from "./state.js";
 
@@ -22,11 +23,23 @@ export const SOURCES = [
   {
     note: "consumer group",
     role: "viewer",
-    list: async () => listDestinations().filter(({ consumerGroup }) => consumerGroup),
+    list: async () => listDestinations().filter(({ consumerGroup, protocol }) => consumerGroup && protocol !== "kafka"),
     result: ({ name, consumerGroup }) => ({
       label: `${name} / ${consumerGroup}`,
       href: address("event-log", { id: name, group: consumerGroup }),
     }),
+  },
+  {
+    note: "Kafka group",
+    role: "viewer",
+    list: async () => [
+      ...new Set(
+        listDestinations()
+          .filter(({ protocol }) => protocol === "kafka")
+          .map((it) => it.consumerGroup),
+      ),
+    ],
+    result: (id) => ({ label: visible(id), href: address("kafka-group", { id }) }),
   },
   {
     note: "route",

@@ -6,7 +6,7 @@ import { capital, count, number } from "./format.js";
 
 /** The groups in the order of the page, each with the first parts of its keys. `hub` takes all other keys. */
 export const GROUPS = {
-  events: { label: "Events", prefixes: ["events"] },
+  events: { label: "Events", prefixes: ["events", "kafka"] },
   devices: { label: "Devices", prefixes: ["query", "twin", "mqtt", "amqp", "fault_injection"] },
   limits: { label: "Limits", prefixes: ["limits"] },
   c2d: { label: "Messages to devices", prefixes: ["c2d", "feedback"] },
@@ -21,6 +21,8 @@ const TEXTS = {
   "events.retention_hours": ["Keep events for"],
   "events.retention_bytes": ["Keep events up to", "Unlimited"],
   "events.max_lag_seconds": ["Warn when events stay unread for"],
+  "kafka.headers": ["Headers of Kafka records"],
+  "kafka.advertise_port": ["Port for Kafka clients", "The port of the listener"],
   "query.indexed_tags": ["Tags for fast searches"],
   "twin.notify_at_reconnect": ["Send missed twin changes"],
   "mqtt.sas_grace_seconds": ["Grace period of MQTT tokens"],
@@ -91,6 +93,7 @@ export function describeValue({ key, unset, description }, value) {
   if (typeof value !== "number") return [value ?? ""].flat().join(", ") || unset;
   const zero = value === 0 && description.match(/\b0 is ([^;,]+)/);
   if (zero) return capital(zero[1]);
+  if (key.endsWith("_port")) return String(value);
   if (key.endsWith("_seconds")) return count(...scale(value, TIME_UNITS));
   if (key.endsWith("_hours")) return count(...scale(value * 3600, TIME_UNITS));
   const [amount, unit] = /[._]bytes/.test(key) ? scale(value, SIZE_UNITS) : [value];

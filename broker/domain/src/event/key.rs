@@ -4,7 +4,7 @@ use std::fmt;
 
 use sha2::{Digest, Sha256};
 
-use super::{D2cMessage, Event, Origin};
+use super::{D2cMessage, Event, Origin, TableKey};
 use crate::routing::Routing;
 use crate::time::UnixMs;
 
@@ -25,13 +25,14 @@ impl MessageKey {
     /// The largest difference between the times of two copies. A log raises a time that is below that of its last event.
     pub const SLACK_MS: u64 = 100;
 
-    /// The key of a message that the hub received at `time`. Enrichments of `routing` do not count, because they differ
+    /// The key of a message that the hub received at `time`. Enrichments of `routing` and the [`TableKey`] do not count, because they differ
     /// between the copies.
     pub fn new(origin: &Origin, message: &D2cMessage, time: UnixMs, routing: &Routing) -> Self {
         let is_enrichment =
             |name: &str| routing.enrichments.iter().any(|enrichment| enrichment.key == name);
-        let properties =
-            message.properties.iter().filter(|property| !is_enrichment(&property.name));
+        let properties = message.properties.iter().filter(|property| {
+            !is_enrichment(&property.name) && property.name != TableKey::PROPERTY
+        });
         let digest = properties
             .flat_map(|property| {
                 [&property.name, "=", property.value.as_deref().unwrap_or_default(), "&"]

@@ -7,6 +7,7 @@ pub mod message;
 pub mod position;
 pub mod properties;
 pub mod source;
+mod table_key;
 pub mod validate;
 
 pub use hub_event::HubEvent;
@@ -16,3 +17,4 @@ pub use message::{
 };
 pub use position::StartPosition;
 pub use source::MessageSource;
+pub use table_key::TableKey;

@@ -46,6 +46,10 @@ pub struct HubSettings {
     pub mqtt_sas_grace_seconds: u64,
     /// `amqp.sas_grace_seconds`: time until the AMQP links of a device with an expired token are detached.
     pub amqp_sas_grace_seconds: u64,
+    /// `kafka.headers`: the encoding of header values for Kafka clients.
+    pub kafka_headers: HeaderEncoding,
+    /// `kafka.advertise_port`: the port to which Kafka clients connect. `None` is that of the listener.
+    pub kafka_advertise_port: Option<u16>,
     /// `c2d.default_ttl_seconds`: default TTL of cloud-to-device messages.
     pub c2d_ttl_seconds: u64,
     /// `c2d.max_delivery_count`: maximum number of deliveries of a cloud-to-device message.
@@ -95,6 +99,8 @@ impl Default for HubSettings {
             indexed_tags: Vec::new(),
             mqtt_sas_grace_seconds: 600,
             amqp_sas_grace_seconds: 600,
+            kafka_headers: HeaderEncoding::Amqp,
+            kafka_advertise_port: None,
             c2d_ttl_seconds: 3600,
             c2d_deliveries_max: 10,
             feedback: NoticeSettings::FEEDBACK,
@@ -124,6 +130,16 @@ pub enum LimitsProfile {
     Default,
     /// Twin sections and direct methods of at most 8 KB.
     Classic,
+}
+
+/// The encoding of the header values in Kafka records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum HeaderEncoding {
+    /// Annotations and application properties are AMQP values, as in Azure Event Hubs.
+    Amqp,
+    /// All values are UTF-8.
+    Text,
 }
 
 /// A setting that differs between two versions of the settings.

@@ -87,6 +87,24 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Number(0..=u64::MAX),
         "time until the AMQP links of a device with an expired token are detached, in seconds"
     ),
+    Setting {
+        since: ClusterVersion::V0_2,
+        ..setting!(
+            "kafka.headers",
+            kafka_headers,
+            Rule::OneOf(&["amqp", "text"]),
+            "encoding of the header values that Kafka clients get"
+        )
+    },
+    Setting {
+        since: ClusterVersion::V0_2,
+        ..setting!(
+            "kafka.advertise_port",
+            kafka_advertise_port,
+            Rule::Number(1..=u16::MAX as u64),
+            "port to which Kafka clients connect, if it differs from that of the listener"
+        )
+    },
     setting!(
         "cluster.replace_after_seconds",
         replace_after_seconds,

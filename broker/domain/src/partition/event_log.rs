@@ -140,6 +140,13 @@ impl EventLog {
         ))
     }
 
+    /// Whether a consumer can continue at this sequence number: no later event has expired, and it is not beyond the end. The
+    /// events before it may be lost by a restore.
+    pub fn can_continue_at(&self, sequence: u64) -> bool {
+        let end = self.open_gap().map_or(self.next_sequence, |gap| gap.end_sequence);
+        sequence <= end && self.count(sequence..self.first_sequence) == 0
+    }
+
     pub fn is_empty(&self) -> bool {
         self.first_sequence == self.next_sequence
     }

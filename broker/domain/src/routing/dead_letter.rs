@@ -1,4 +1,4 @@
-//! Dead letters: messages that a webhook did not accept, with four more properties at their end.
+//! Dead letters: messages that an endpoint did not accept, with four more properties at their end.
 
 use crate::event::{AppProperty, D2cMessage};
 use crate::time::UnixMs;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::blob_name::BlobNameFormat;
 use super::json::MASKED;
 use super::json::write::masked_uri;
+use super::postgres::Postgres;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endpoint {
@@ -30,6 +31,9 @@ pub enum EndpointKind {
     /// A blob container.
     #[serde(rename = "storageContainer")]
     Storage(Storage),
+    /// A table of a PostgreSQL database. Since version 0.2.
+    #[serde(rename = "postgresTable")]
+    Postgres(Postgres),
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,7 +57,7 @@ pub struct Webhook {
     /// The maximum delay between attempts.
     #[serde(rename = "maxRetryDelayInSeconds")]
     pub pause_seconds_max: u64,
-    /// The endpoint for dead letters, which must not be a webhook. `None` discards them.
+    /// The endpoint for dead letters, which must be an event log or a container. `None` discards them.
     #[serde(rename = "deadLetterEndpointName", skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<String>,
     /// See [`EndpointKind::is_paused`].
@@ -62,11 +66,6 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// The age at which a message is given up. It must become a dead letter before the retention deletes it.
-    pub fn age_ms_max(&self, retention_ms: u64) -> u64 {
-        if self.dead_letters.is_some() { retention_ms / 10 * 9 } else { retention_ms }
-    }
-
     /// Masks the secrets of the request in the text of a response, because some servers echo it.
     pub fn mask_secrets(&self, text: &str) -> String {
         /// Shorter words, such as `Bearer`, are no secrets, and occur by chance.
@@ -144,9 +143,27 @@ impl EndpointKind {
     pub const fn is_paused(&self) -> bool {
         match self {
             Self::EventLog => false,
-            Self::Webhook(Webhook { is_paused, .. }) | Self::Storage(Storage { is_paused, .. }) => {
-                *is_paused
-            }
+            Self::Webhook(Webhook { is_paused, .. })
+            | Self::Storage(Storage { is_paused, .. })
+            | Self::Postgres(Postgres { is_paused, .. }) => *is_paused,
+        }
+    }
+
+    /// The name of the endpoint that gets the undeliverable messages.
+    pub fn dead_letters(&self) -> Option<&str> {
+        match self {
+            Self::Webhook(webhook) => webhook.dead_letters.as_deref(),
+            Self::Postgres(postgres) => Some(&postgres.dead_letters),
+            Self::EventLog | Self::Storage(_) => None,
+        }
+    }
+
+    /// The age at which a message is given up. It must become a dead letter before the retention deletes it.
+    pub fn age_ms_max(&self, retention_ms: u64) -> u64 {
+        if self.dead_letters().is_some() && !self.is_paused() {
+            retention_ms / 10 * 9
+        } else {
+            retention_ms
         }
     }
 
@@ -156,6 +173,7 @@ impl EndpointKind {
             Self::EventLog => "eventLog",
             Self::Webhook(_) => "webhook",
             Self::Storage(_) => "storage",
+            Self::Postgres(_) => "postgres",
         }
     }
 }
@@ -166,10 +184,11 @@ impl Endpoint {
         self.name.eq_ignore_ascii_case(name)
     }
 
-    /// The URL of a webhook or external container.
+    /// The URL of a webhook, database or external container.
     pub fn url(&self) -> Option<&str> {
         match &self.kind {
             EndpointKind::Webhook(webhook) => Some(&webhook.url),
+            EndpointKind::Postgres(postgres) => Some(&postgres.url),
             EndpointKind::Storage(Storage { container: ContainerLocation::Uri(uri), .. }) => {
                 Some(uri)
             }

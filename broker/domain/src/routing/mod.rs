@@ -11,6 +11,7 @@ mod endpoint;
 mod explain;
 mod json;
 mod part;
+mod postgres;
 mod route;
 mod source;
 mod table;
@@ -27,6 +28,7 @@ pub use explain::{ExplainedPart, ExplainedRoute, PartResult};
 pub use json::MASKED;
 pub use json::write::{MatchingRoutes, RouteTestResult, RouteView, RoutingView};
 pub use part::Part;
+pub use postgres::{BodyFormat, DatabaseUrl, Postgres, SslMode};
 pub use route::{Enrichment, Fallback, Route, Routing};
 
 pub use table::{Destination, Destinations, RoutingTable};

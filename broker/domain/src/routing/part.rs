@@ -6,7 +6,7 @@ use super::json::read::{
     parse_body, read_enrichment, read_fallback, read_route, read_typed_endpoint,
 };
 use super::route::{FALLBACK, Route, Routing};
-use super::{Endpoint, EndpointKind};
+use super::{Endpoint, EndpointKind, MASKED};
 use crate::error::{HubError, refuse};
 use crate::json;
 use crate::twin::merge::merge;
@@ -100,7 +100,7 @@ impl Endpoint {
     /// Returns the endpoint after a JSON merge patch (RFC 7396). Its name and type cannot change.
     ///
     /// A webhook keeps its secret also with a new URL, because requests contain only signatures. Its headers must be given again or removed if
-    /// the server changes: they contain credentials for the former one.
+    /// the server changes: they contain credentials for the former one. The same holds for the password of a database with a new URL.
     pub fn with_patch(&self, body: &[u8]) -> Result<Self, HubError> {
         let mut patch = parse_body(body)?;
         set_name(&mut patch, "name", &self.name)?;
@@ -112,6 +112,9 @@ impl Endpoint {
             return refuse("the type of an endpoint cannot change; create another endpoint");
         }
         let headers = patch.get("headers").cloned().unwrap_or_default();
+        if patch.get("url").is_some_and(|url| Some(url) != members.get("url")) {
+            members.entry("password").and_modify(|password| *password = MASKED.into());
+        }
         merge(&mut members, patch);
         let changed = read_typed_endpoint(&members.into())?;
         if let (EndpointKind::Webhook(old), EndpointKind::Webhook(new)) =

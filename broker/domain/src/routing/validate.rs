@@ -103,34 +103,37 @@ impl Routing {
 
     fn check_endpoint(&self, what: &str, endpoint: &Endpoint) -> Result<(), HubError> {
         match &endpoint.kind {
-            EndpointKind::EventLog => Ok(()),
-            EndpointKind::Webhook(webhook) => self.check_webhook(what, webhook),
-            EndpointKind::Storage(storage) => check_storage(what, storage),
-        }
-    }
-
-    fn check_webhook(&self, what: &str, webhook: &Webhook) -> Result<(), HubError> {
-        check_url(what, "url", &webhook.url, WEBHOOK_URL_BYTES_MAX)?;
-        let secret_bytes = webhook.secret.len() as u64;
-        let secret = *WEBHOOK_SECRET_BYTES.start() as u64..=*WEBHOOK_SECRET_BYTES.end() as u64;
-        check_range(what, "length of secret", secret_bytes, secret)?;
-        check_headers(what, webhook)?;
-        check_range(what, "timeoutInSeconds", webhook.timeout_seconds, WEBHOOK_TIMEOUT_SECONDS)?;
-        if let Some(attempts) = webhook.attempts {
-            check_range(what, "maxDeliveryCount", attempts, WEBHOOK_ATTEMPTS)?;
-        }
-        check_range(what, "retryDelayInSeconds", webhook.pause_seconds, WEBHOOK_PAUSE_SECONDS)?;
-        let longest = webhook.pause_seconds..=*WEBHOOK_PAUSE_SECONDS.end();
-        check_range(what, "maxRetryDelayInSeconds", webhook.pause_seconds_max, longest)?;
-        let Some(name) = &webhook.dead_letters else { return Ok(()) };
-        let index = self.find_endpoint(&format!("{what}: deadLetterEndpointName"), name)?;
-        match index.map(|index| &self.endpoints[index].kind) {
-            Some(EndpointKind::Webhook(_)) => {
-                refuse(format!("{what}: deadLetterEndpointName {name:?} must not be a webhook"))
+            EndpointKind::EventLog => {}
+            EndpointKind::Webhook(webhook) => check_webhook(what, webhook)?,
+            EndpointKind::Storage(storage) => check_storage(what, storage)?,
+            EndpointKind::Postgres(postgres) => {
+                postgres.check().or_else(|why| refuse(format!("{what}: {why}")))?
             }
-            None | Some(EndpointKind::EventLog | EndpointKind::Storage(_)) => Ok(()),
         }
+        let Some(name) = endpoint.kind.dead_letters() else { return Ok(()) };
+        let index = self.find_endpoint(&format!("{what}: deadLetterEndpointName"), name)?;
+        let kind = match index.map(|index| &self.endpoints[index].kind) {
+            Some(EndpointKind::Webhook(_)) => "webhook",
+            Some(EndpointKind::Postgres(_)) => "PostgreSQL table",
+            None | Some(EndpointKind::EventLog | EndpointKind::Storage(_)) => return Ok(()),
+        };
+        refuse(format!("{what}: deadLetterEndpointName {name:?} must not be a {kind}"))
     }
+}
+
+fn check_webhook(what: &str, webhook: &Webhook) -> Result<(), HubError> {
+    check_url(what, "url", &webhook.url, WEBHOOK_URL_BYTES_MAX)?;
+    let secret_bytes = webhook.secret.len() as u64;
+    let secret = *WEBHOOK_SECRET_BYTES.start() as u64..=*WEBHOOK_SECRET_BYTES.end() as u64;
+    check_range(what, "length of secret", secret_bytes, secret)?;
+    check_headers(what, webhook)?;
+    check_range(what, "timeoutInSeconds", webhook.timeout_seconds, WEBHOOK_TIMEOUT_SECONDS)?;
+    if let Some(attempts) = webhook.attempts {
+        check_range(what, "maxDeliveryCount", attempts, WEBHOOK_ATTEMPTS)?;
+    }
+    check_range(what, "retryDelayInSeconds", webhook.pause_seconds, WEBHOOK_PAUSE_SECONDS)?;
+    let longest = webhook.pause_seconds..=*WEBHOOK_PAUSE_SECONDS.end();
+    check_range(what, "maxRetryDelayInSeconds", webhook.pause_seconds_max, longest)
 }
 
 /// Errors never contain a value, because it is a secret.

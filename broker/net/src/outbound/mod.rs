@@ -1,4 +1,4 @@
-//! Requests to other servers: webhooks, and containers for imports, exports and storage endpoints.
+//! Requests to other servers: webhooks, databases, and containers for imports, exports and storage endpoints.
 //!
 //! Services choose the addresses, so a request may reach only public addresses and the networks in the setting
 //! `outbound.allow`. The address is checked after the host name was resolved, and the connection goes to the checked
@@ -89,6 +89,18 @@ pub enum OutboundError {
 }
 
 impl OutboundError {
+    /// Returns `Untrusted` if that is the cause of a failed TLS handshake.
+    pub fn find_distrust(host: &str, error: &io::Error) -> Option<Self> {
+        // The authorities of two hubs can have the same name. Then the signature is wrong.
+        let is_untrusted = matches!(
+            error.get_ref()?.downcast_ref()?,
+            rustls::Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature
+            )
+        );
+        is_untrusted.then(|| Self::Untrusted { host: host.to_owned() })
+    }
+
     fn io(host: &str, source: io::Error) -> Self {
         Self::Io { host: host.to_owned(), source }
     }
@@ -113,9 +125,12 @@ impl Outbound {
     /// Refuses a URL whose host has only forbidden addresses. A name that does not resolve soon passes, because it may exist later.
     pub async fn check_url(&self, url: &str) -> Result<(), OutboundError> {
         let url: Uri = url.parse().map_err(|_| OutboundError::Url)?;
-        match timeout(ADDRESS_TIME_MIN, self.resolve(url.host().ok_or(OutboundError::Url)?, 0))
-            .await
-        {
+        self.check_host(url.host().ok_or(OutboundError::Url)?).await
+    }
+
+    /// Like [`Self::check_url`], for a host name or an IP address.
+    pub async fn check_host(&self, host: &str) -> Result<(), OutboundError> {
+        match timeout(ADDRESS_TIME_MIN, self.resolve(host, 0)).await {
             Ok(Err(error @ OutboundError::Refused { .. })) => Err(error),
             _ => Ok(()),
         }
@@ -123,7 +138,7 @@ impl Outbound {
 
     /// Connects to a permitted address of the host. The addresses share `time_limit`, so that a silent one does not hide the
     /// others.
-    async fn connect_tcp(
+    pub async fn connect_tcp(
         &self,
         host: &str,
         port: u16,
@@ -146,31 +161,27 @@ impl Outbound {
         Err(OutboundError::io(host, failure))
     }
 
+    /// The TLS settings with the trusted authorities, and ALPN for HTTP. `host` is for the error.
+    pub fn tls_config(&self, host: &str) -> Result<&Arc<ClientConfig>, OutboundError> {
+        if let Some(config) = self.tls.get() {
+            return Ok(config);
+        }
+        // A failure is not stored: the next request may find the authorities of the system.
+        let config = client_config(&Trust::default(), ALPN)
+            .map_err(|_| OutboundError::Untrusted { host: host.to_owned() })?;
+        Ok(self.tls.get_or_init(|| Arc::new(config)))
+    }
+
     async fn start_tls(
         &self,
         host: &str,
         tcp: TcpStream,
     ) -> Result<Box<dyn Stream>, OutboundError> {
-        let untrusted = || OutboundError::Untrusted { host: host.to_owned() };
-        let config = match self.tls.get() {
-            Some(config) => config,
-            None => {
-                // A failure is not stored: the next request may find the authorities of the system.
-                let config = client_config(&Trust::default(), ALPN).map_err(|_| untrusted())?;
-                self.tls.get_or_init(|| Arc::new(config))
-            }
-        };
-        let tls = TlsConnector::from(config.clone());
+        let tls = TlsConnector::from(self.tls_config(host)?.clone());
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
             .map_err(|error| OutboundError::io(host, io::Error::other(error)))?;
         let stream = tls.connect(name, tcp).await.map_err(|error| {
-            match error.get_ref().and_then(|cause| cause.downcast_ref()) {
-                // The authorities of two hubs can have the same name. Then the signature is wrong.
-                Some(rustls::Error::InvalidCertificate(
-                    CertificateError::UnknownIssuer | CertificateError::BadSignature,
-                )) => untrusted(),
-                _ => OutboundError::io(host, error),
-            }
+            OutboundError::find_distrust(host, &error).unwrap_or(OutboundError::io(host, error))
         })?;
         Ok(Box::new(stream))
     }

@@ -76,7 +76,7 @@ impl Server {
         let (near, far) = duplex(64 * 1024);
         let name = ServerName::try_from("localhost").unwrap();
         let accepting = async {
-            let mut stream = handshake::accept(far, 0, &self.config, None).await?;
+            let (mut stream, _) = handshake::accept(far, 0, &self.config, None).await?;
             stream.write_all(b"x").await?;
             stream.flush().await?;
             let session = stream.session();
@@ -212,7 +212,7 @@ async fn records_have_at_most_2_kb() {
     for version in VERSIONS {
         let (mut near, far) = duplex(64 * 1024);
         let sending = async {
-            let mut stream = handshake::accept(far, 0, &server.config, None).await.unwrap();
+            let (mut stream, _) = handshake::accept(far, 0, &server.config, None).await.unwrap();
             stream.write_all(&[0; 20_000]).await.unwrap();
             let parts = [IoSlice::new(&[1; 300]), IoSlice::new(&[2; 5000])];
             assert_eq!(stream.write_vectored(&parts).await.unwrap(), 5300);

@@ -10,15 +10,11 @@ use ironhub_domain::auth::{Permissions, Principal, SasToken, authenticate_policy
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::Value;
-use ironhub_wire::mqtt::percent;
 
 use super::AmqpContext;
 use super::device::address::{ResourceTarget, identities_of};
 use super::requests::{Request, Response};
-use crate::client::sas::{KeyForm, token};
-
-/// Validity of a login with the key of a policy, in milliseconds. Longer than any connection lasts.
-const KEY_LOGIN_MS: u64 = 10 * 365 * 24 * 3600 * 1000;
+use crate::frontends::policy_key::login_with_key;
 
 /// Audience of tokens that are part of a `$management` request.
 const MANAGEMENT: &str = "$management";
@@ -106,7 +102,7 @@ pub(super) fn plain(
     now: UnixMs,
 ) -> Result<PresentedToken, HubError> {
     let (token, bearer) = if !user.contains('@') {
-        let (token, principal) = login_with_key(user, token, context, now)?;
+        let (token, principal) = login_with_key(user, token, &context.options.router, now)?;
         (token, ClaimedBearer::Policy(principal))
     } else if let Some((policy, _hub)) = user.split_once("@sas.root.") {
         let principal = verify(token, context, now)?.1?;
@@ -146,22 +142,6 @@ fn identity_of_user(user: &str, context: &AmqpContext) -> Result<IdentityId, Hub
     })
 }
 
-/// Creates a token from the key of a policy, so that all checks of tokens, including revocation, also apply to logins
-/// with a key. The key may still be percent-encoded if the client took it from a URL.
-fn login_with_key(
-    policy: &str,
-    key: &str,
-    context: &AmqpContext,
-    now: UnixMs,
-) -> Result<(String, Principal), HubError> {
-    let key = percent::decode(key);
-    let expiry = (now.0 + KEY_LOGIN_MS) / 1000;
-    let token = token(context.options.router.hub_host(), policy, &key, KeyForm::Decoded, expiry);
-    let token = token.map_err(|_| wrong_key())?;
-    let principal = verify(&token, context, now)?.1.map_err(|_| wrong_key())?;
-    Ok((token, principal))
-}
-
 /// Reads the token of a policy in a `$management` request (service-protocols.md 4.3).
 pub(super) fn token_in_request(
     token: &str,
@@ -184,10 +164,6 @@ fn verify(token: &str, context: &AmqpContext, now: UnixMs) -> Result<Verified, H
     let token = SasToken::parse(token)?;
     let principal = authenticate_policy(&token, router.hub_host(), &router.policies(), now);
     Ok((token, principal))
-}
-
-fn wrong_key() -> HubError {
-    HubError::Unauthorized("unknown policy or wrong key".to_owned())
 }
 
 fn refuse_token(error: HubError) -> Response {

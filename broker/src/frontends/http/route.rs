@@ -16,8 +16,8 @@ use super::operation::{Access, Matched, Operation};
 use super::service::{
     backups, bulk, certificates, changes, cluster, configurations, connections, consumer_groups,
     devices, diagnostics, digital_twins, endpoints, event_logs, feedback, fleet, inspection, jobs,
-    keys, messages, modules, policies, queries, rollouts, routing, settings, status, storage,
-    transfers, twins,
+    kafka_groups, keys, messages, modules, policies, queries, rollouts, routing, settings, status,
+    storage, transfers, twins,
 };
 use super::{edge, openapi, provisioning};
 
@@ -44,6 +44,7 @@ const TABLES: &[&[Operation]] = &[
     policies::OPERATIONS,
     consumer_groups::OPERATIONS,
     event_logs::OPERATIONS,
+    kafka_groups::OPERATIONS,
     routing::OPERATIONS,
     endpoints::OPERATIONS,
     settings::OPERATIONS,

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ironhub_api::session::Batch;
 use ironhub_cluster::partition::Urgency;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{
-    AuthMethod, AuthScope, AuthType, D2cMessage, HubEvent, MessageSource, Origin,
+    AuthMethod, AuthScope, AuthType, D2cMessage, HubEvent, MessageSource, Origin, TableKey,
 };
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::Job;
@@ -61,7 +62,7 @@ impl PartitionContext {
     pub(crate) fn append(
         &self,
         origin: &Origin,
-        messages: &[D2cMessage],
+        Batch { messages, table_key }: &Batch,
         admission: Option<Admission>,
         urgency: Urgency,
         done: impl FnOnce(Result<(), HubError>) + Send + 'static,
@@ -70,7 +71,7 @@ impl PartitionContext {
         let (mut spans, traced) = ironhub_traces::store(self.id(), origin, messages);
         let messages = traced.as_deref().unwrap_or(messages);
         let now = clock::now();
-        let commands = self.route(origin, messages, now);
+        let commands = self.route(origin, messages, *table_key, now);
         let watched = self.facts().taps.copy_telemetry(origin, messages, now, &self.facts().routes);
         self.propose_all(commands, urgency, move |result| {
             if let Some(watched) = watched {
@@ -129,7 +130,13 @@ impl PartitionContext {
         event: EventContext,
         done: impl FnOnce(Result<(), HubError>) + Send + 'static,
     ) {
-        self.append(&event.origin, &[event.message], None, Urgency::Urgent, done);
+        self.append(
+            &event.origin,
+            &Batch { messages: vec![event.message], table_key: None },
+            None,
+            Urgency::Urgent,
+            done,
+        );
     }
 
     /// Stores the event about the status of a job in all logs to which it is routed. Returns when the event is durable.
@@ -168,14 +175,26 @@ impl PartitionContext {
         )
     }
 
-    fn route(&self, origin: &Origin, messages: &[D2cMessage], now: UnixMs) -> Vec<Bytes> {
+    fn route(
+        &self,
+        origin: &Origin,
+        messages: &[D2cMessage],
+        table_key: Option<TableKey>,
+        now: UnixMs,
+    ) -> Vec<Bytes> {
         let routes = self.facts().routes.load();
         if routes.table().is_default() {
             return vec![commands::append_events(origin, now, messages)];
         }
         let sender = self.load_sender(origin, &routes);
         let row = sender.as_ref().map(IdentityWithTwin::row);
-        routes.encode_messages(origin, messages, now, row.as_ref().map(|row| row as &dyn Row))
+        routes.encode_messages(
+            origin,
+            messages,
+            table_key,
+            now,
+            row.as_ref().map(|row| row as &dyn Row),
+        )
     }
 
     /// The twin of the sender, if a route or enrichment uses it.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
-use ironhub_domain::event::{AppProperty, D2cMessage, MessageSource, Origin};
+use ironhub_domain::event::{AppProperty, D2cMessage, MessageSource, Origin, TableKey};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{D2C_MESSAGE_BYTES_MAX, ROUTING_ENDPOINTS_MAX};
 use ironhub_domain::partition::Stream;
@@ -71,8 +71,7 @@ impl Routes {
 
     /// The log that gets the dead letters of an endpoint.
     pub(crate) fn dead_letters(&self, endpoint: &Endpoint) -> Option<Stream> {
-        let EndpointKind::Webhook(webhook) = &endpoint.kind else { return None };
-        webhook.dead_letters.as_deref().map(|name| self.resolve(name))
+        endpoint.kind.dead_letters().map(|name| self.resolve(name))
     }
 
     /// Whether this is an event log that gets dead letters, and no messages of routes.
@@ -98,6 +97,7 @@ impl Routes {
         &self,
         origin: &Origin,
         message: &D2cMessage,
+        table_key: Option<TableKey>,
         now: UnixMs,
         twin: Option<&dyn Row>,
     ) -> Vec<RoutedMessage> {
@@ -126,6 +126,11 @@ impl Routes {
                 }
                 continue;
             }
+            if let (Some(key), Destination::Endpoint(index)) = (table_key, destination)
+                && let EndpointKind::Postgres(_) = self.table.endpoints()[index].kind
+            {
+                key.attach_to(&mut message);
+            }
             copies.push(RoutedMessage { stream, message });
         }
         if copies.is_empty() {
@@ -153,14 +158,16 @@ impl Routes {
         &self,
         origin: &Origin,
         messages: &[D2cMessage],
+        table_key: Option<TableKey>,
         now: UnixMs,
         twin: Option<&dyn Row>,
     ) -> Vec<Bytes> {
         let mut bundles = Vec::new();
         let mut copies = Vec::new();
         let mut bytes = 0;
-        for message in messages {
-            let more = self.copies(origin, message, now, twin);
+        for (index, message) in messages.iter().enumerate() {
+            let more =
+                self.copies(origin, message, table_key.map(|first| first.plus(index)), now, twin);
             let more_bytes = more.iter().map(|copy| copy.message.counted_size()).sum::<usize>();
             if bytes + more_bytes > BUNDLE_BYTES && bytes > 0 {
                 bundles.push(std::mem::take(&mut copies));
@@ -186,7 +193,7 @@ impl Routes {
         now: UnixMs,
         twin: Option<&dyn Row>,
     ) -> Bytes {
-        let copies = self.copies(origin, event, now, twin);
+        let copies = self.copies(origin, event, None, now, twin);
         if copies.is_empty() {
             return change;
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_api::requests::inspection::DeliveryOutcome;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
 use ironhub_domain::partition::{Command, EventLog, Stream};
@@ -30,7 +31,9 @@ pub(super) const HUB_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct EndpointLog {
     pub(super) endpoint: String,
     /// The settings with which the task was started.
-    kind: EndpointKind,
+    pub(super) kind: EndpointKind,
+    /// The log for undeliverable events.
+    pub(super) dead_letters: Option<Stream>,
     pub(super) partition: Partition,
     pub(super) reader: EventReader,
     pub(super) state: Arc<HubState>,
@@ -46,12 +49,14 @@ impl EndpointLog {
     pub(super) fn new(
         state: &Arc<HubState>,
         endpoint: &Endpoint,
+        dead_letters: Option<Stream>,
         partition: Partition,
         reader: EventReader,
     ) -> Self {
         Self {
             endpoint: endpoint.name.clone(),
             kind: endpoint.kind.clone(),
+            dead_letters,
             cursor: state.cursors.open(reader.stream(), "", partition.id()),
             partition,
             watch: reader.watermark(),
@@ -74,6 +79,10 @@ impl EndpointLog {
             message_id: event.message.system.message_id.clone(),
         });
         summaries.collect()
+    }
+
+    pub(super) fn add_receipts(&self, events: &[Event], outcome: DeliveryOutcome, detail: &str) {
+        self.state.health.add_receipts(&self.endpoint, self.summarize(events), outcome, detail);
     }
 
     /// Counts delivered events in the health of the endpoint.

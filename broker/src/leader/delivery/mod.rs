@@ -1,20 +1,22 @@
-//! Delivers events from the logs of webhook and storage endpoints to their destinations.
+//! Delivers events from the logs of webhook, storage and PostgreSQL endpoints to their destinations.
 //!
 //! Each endpoint has one task for each partition that this node leads. A slow endpoint or partition therefore does not
 //! delay others. It does not delay acknowledgements either, because messages are acknowledged when they are stored in
 //! the log. A task reads the log from its cursor on, delivers the events, advances the cursor and deletes delivered
 //! events. If the leader moves, events after the stored cursor are delivered again, so each event is delivered at least
-//! once. See also `endpoint_log.rs`, `webhook.rs` and `storage.rs`; docs/features/routing.md describes the behavior for users.
+//! once. See also `endpoint_log.rs`, `webhook.rs`, `storage.rs` and `postgres`; docs/features/routing.md describes the behavior for users.
 
 mod attempts;
 mod avro;
 mod endpoint_log;
 mod health;
+mod postgres;
 mod receipts;
 mod render;
 mod repair;
 mod signature;
 mod storage;
+mod undeliverable;
 mod webhook;
 mod webhook_client;
 
@@ -63,6 +65,8 @@ struct DeliveryConfig {
 struct RunningTasks {
     config: DeliveryConfig,
     tasks: Vec<Task>,
+    /// Only a PostgreSQL endpoint uses them.
+    connections: Arc<postgres::Pool>,
 }
 
 struct Task {
@@ -92,8 +96,9 @@ impl Deliveries {
                 self.follow(&routes, &mut running);
                 followed = Some(routes);
             }
-            for RunningTasks { config, tasks } in running.values_mut() {
-                self.follow_leaders(config, tasks);
+            for endpoint in running.values_mut() {
+                self.follow_leaders(endpoint);
+                let RunningTasks { config, tasks, .. } = endpoint;
                 for Task { partition, reader, cursor, .. } in tasks {
                     let waiting = reader.bounds().count_from(cursor.next());
                     self.state.health.waiting(&config.endpoint.name, partition.id(), Some(waiting));
@@ -120,14 +125,18 @@ impl Deliveries {
         }
         for (stream, config) in configs {
             meters::set_paused(&config.endpoint.name, config.endpoint.kind.is_paused());
-            running.entry(stream).or_insert(RunningTasks { tasks: Vec::new(), config });
+            running.entry(stream).or_insert(RunningTasks {
+                tasks: Vec::new(),
+                config,
+                connections: Arc::default(),
+            });
         }
         let endpoints = routes.table().endpoints();
         self.state.health.keep(|name| endpoints.iter().any(|e| e.name.eq_ignore_ascii_case(name)));
     }
 
     /// Ends the tasks of terms that have ended, and starts those of new ones.
-    fn follow_leaders(&self, config: &DeliveryConfig, tasks: &mut Vec<Task>) {
+    fn follow_leaders(&self, RunningTasks { config, tasks, connections }: &mut RunningTasks) {
         for ended in tasks.extract_if(.., |task| !task.partition.has_lead()) {
             self.state.health.waiting(&config.endpoint.name, ended.partition.id(), None);
         }
@@ -135,29 +144,41 @@ impl Deliveries {
             let context = directory.context();
             let has_task = tasks.iter().any(|task| task.partition.id() == context.id());
             if context.partition().has_lead() && !has_task {
-                tasks.extend(self.start_task(config, context.partition()));
+                tasks.extend(self.start_task(config, connections, context.partition()));
             }
         }
     }
 
-    fn start_task(&self, config: &DeliveryConfig, partition: &Partition) -> Option<Task> {
+    fn start_task(
+        &self,
+        config: &DeliveryConfig,
+        connections: &Arc<postgres::Pool>,
+        partition: &Partition,
+    ) -> Option<Task> {
         let reader = self.state.open_reader(partition.id(), config.stream);
-        let endpoint_log =
-            EndpointLog::new(&self.state, &config.endpoint, partition.clone(), reader.clone());
+        let endpoint_log = EndpointLog::new(
+            &self.state,
+            &config.endpoint,
+            config.dead_letters,
+            partition.clone(),
+            reader.clone(),
+        );
         let cursor = endpoint_log.cursor.clone();
         let handle = match &config.endpoint.kind {
             kind if kind.is_paused() => tokio::spawn(endpoint_log.stay_paused()),
             EndpointKind::Webhook(webhook) => {
-                let outbound = self.outbound.clone();
-                tokio::spawn(webhook::run(
-                    endpoint_log,
-                    webhook.clone(),
-                    config.dead_letters,
-                    outbound,
-                ))
+                tokio::spawn(webhook::run(endpoint_log, webhook.clone(), self.outbound.clone()))
             }
             EndpointKind::Storage(settings) => {
                 tokio::spawn(storage::run(endpoint_log, settings.clone(), self.blobs.clone()))
+            }
+            EndpointKind::Postgres(settings) => {
+                let table = postgres::Table::new(
+                    &config.endpoint.name,
+                    settings.clone(),
+                    self.outbound.clone(),
+                );
+                tokio::spawn(postgres::run(endpoint_log, table, connections.clone()))
             }
             EndpointKind::EventLog => return None,
         };

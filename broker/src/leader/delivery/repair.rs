@@ -10,10 +10,11 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::Event;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{Command, Stream};
-use ironhub_domain::routing::{Endpoint, EndpointKind, Routing, dead_letter};
+use ironhub_domain::routing::{DatabaseUrl, Endpoint, EndpointKind, Routing, dead_letter};
 use ironhub_domain::time::UnixMs;
 use tokio::sync::Mutex;
 
+use super::postgres::Table;
 use super::storage;
 use super::webhook_client::WebhookClient;
 use crate::blob::Storage;
@@ -72,12 +73,7 @@ impl Endpoints<'_> {
             }
         }
         let retention_ms = state.facts().settings.load().events_retention_ms();
-        let age_max = match &endpoint.kind {
-            EndpointKind::Webhook(webhook) if !webhook.is_paused => {
-                webhook.age_ms_max(retention_ms)
-            }
-            _ => retention_ms,
-        };
+        let age_max = endpoint.kind.age_ms_max(retention_ms);
         health.expiry = health.oldest.map(|oldest| UnixMs(oldest.0 + age_max));
         if let Some(log) =
             routes.dead_letters(endpoint).filter(|log| routes.has_only_dead_letters(*log))
@@ -93,7 +89,7 @@ impl Endpoints<'_> {
         Some(self.leader.state.open_reader(partition, log).bounds().count_from(next))
     }
 
-    /// Refuses new URLs of webhooks that `outbound.allow` forbids. Each delivery checks its address again.
+    /// Refuses new URLs of webhooks and databases that `outbound.allow` forbids. Each delivery checks its address again.
     pub(in crate::leader) async fn check_addresses(
         self,
         old: &Routing,
@@ -101,22 +97,24 @@ impl Endpoints<'_> {
     ) -> Result<(), HubError> {
         let Some(connectors) = self.leader.state.connectors.get() else { return Ok(()) };
         let checks = new.endpoints.iter().map(|endpoint| async move {
-            match &endpoint.kind {
-                EndpointKind::Webhook(webhook)
-                    if old.endpoints.iter().all(|old| old.url() != endpoint.url()) =>
-                {
-                    let checked = connectors.outbound.check_url(&webhook.url).await;
-                    checked.map_err(|error| {
-                        HubError::InvalidArgument(format!("endpoint {:?}: {error}", endpoint.name))
-                    })
+            let checked = match &endpoint.kind {
+                _ if old.endpoints.iter().any(|old| old.url() == endpoint.url()) => Ok(()),
+                EndpointKind::Webhook(webhook) => connectors.outbound.check_url(&webhook.url).await,
+                EndpointKind::Postgres(postgres) => {
+                    let url = DatabaseUrl::parse(&postgres.url)
+                        .map_err(|why| HubError::InvalidArgument(why.into()))?;
+                    connectors.outbound.check_host(&url.host).await
                 }
-                _ => Ok(()),
-            }
+                EndpointKind::EventLog | EndpointKind::Storage(_) => Ok(()),
+            };
+            checked.map_err(|error| {
+                HubError::InvalidArgument(format!("endpoint {:?}: {error}", endpoint.name))
+            })
         });
         try_join_all(checks).await.map(drop)
     }
 
-    /// Sends a signed, empty array to a webhook, or writes an empty blob.
+    /// Sends a signed, empty array to a webhook, writes an empty blob, or runs an insert without rows.
     pub(crate) async fn test(self, endpoint: &Endpoint) -> Result<EndpointTest, HubError> {
         let connectors = self.leader.state.connectors.get().ok_or(HubError::Busy)?;
         let start = Instant::now();
@@ -132,12 +130,17 @@ impl Endpoints<'_> {
                 let blobs = connectors.blobs.upgrade().ok_or(HubError::ShuttingDown)?;
                 (storage::test(settings, &blobs).await.err().map(|error| error.to_string()), None)
             }
+            EndpointKind::Postgres(settings) => {
+                let table =
+                    Table::new(&endpoint.name, settings.clone(), connectors.outbound.clone());
+                (table.insert(&mut None, &[]).await.err().map(|failure| failure.why), None)
+            }
             EndpointKind::EventLog => (None, None),
         };
         Ok(EndpointTest { error, response, seconds: start.elapsed().as_secs_f64() })
     }
 
-    /// Appends dead letters to the logs of their webhooks. The same command moves the cursor of `log`, which an event log does not use
+    /// Appends dead letters to the logs of their endpoints. The same command moves the cursor of `log`, which an event log does not use
     /// otherwise, so each one is appended once.
     pub(in crate::leader) async fn redeliver(
         self,

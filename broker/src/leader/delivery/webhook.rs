@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use ironhub_api::requests::inspection::DeliveryOutcome;
 use ironhub_domain::event::Event;
-use ironhub_domain::partition::Stream;
-use ironhub_domain::routing::{Webhook, dead_letter};
+use ironhub_domain::routing::Webhook;
 use ironhub_traces::Destination;
 use serde_json::Value;
 
-use super::attempts::{Attempts, EVENTS_MAX, Failure, Next};
+use super::attempts::{Attempts, Next};
 use super::endpoint_log::{EndpointLog, HUB_PAUSE};
 use super::render;
 use super::webhook_client::WebhookClient;
@@ -19,13 +18,8 @@ use crate::outbound::Outbound;
 /// Maximum encoded size of the events of one request. A larger event is sent alone.
 const BATCH_BYTES: usize = 128 * 1024;
 
-/// Delivers events until dropped. `dead_letters` is the event log for undeliverable events.
-pub(super) async fn run(
-    mut endpoint_log: EndpointLog,
-    webhook: Webhook,
-    dead_letters: Option<Stream>,
-    outbound: Outbound,
-) {
+/// Delivers events until dropped.
+pub(super) async fn run(mut endpoint_log: EndpointLog, webhook: Webhook, outbound: Outbound) {
     endpoint_log.open().await;
     let mut client = match WebhookClient::new(&webhook, outbound) {
         Ok(client) => client,
@@ -45,8 +39,7 @@ pub(super) async fn run(
                 continue;
             }
         };
-        deliver(&mut endpoint_log, &webhook, dead_letters, &mut client, &mut attempts, events)
-            .await;
+        deliver(&mut endpoint_log, &webhook, &mut client, &mut attempts, events).await;
     }
 }
 
@@ -54,7 +47,7 @@ pub(super) async fn run(
 async fn deliver(
     endpoint_log: &mut EndpointLog,
     webhook: &Webhook,
-    dead_letters: Option<Stream>,
+
     client: &mut WebhookClient,
     attempts: &mut Attempts,
     mut events: Vec<Event>,
@@ -83,7 +76,7 @@ async fn deliver(
         let failure = match result {
             Ok(()) => {
                 attempts.on_success();
-                add_receipts(endpoint_log, &events, DeliveryOutcome::Delivered, "");
+                endpoint_log.add_receipts(&events, DeliveryOutcome::Delivered, "");
                 endpoint_log.advance(end);
                 return endpoint_log.count_delivered(events.len() as u64);
             }
@@ -99,84 +92,21 @@ async fn deliver(
         );
         endpoint_log.count_failure(&failure.why);
         let next = attempts.on_failure(webhook, &failure, events.len(), rand::random());
-        let time_left = dead_letters.map(|_| find_time_left(endpoint_log, webhook, first));
+        let time_left = endpoint_log.dead_letters.map(|_| endpoint_log.find_time_left(first));
         match attempts.limit(next, time_left) {
             Next::Retry(pause) => endpoint_log.pause(pause, attempts.remaining_time(webhook)).await,
             Next::GiveUp(made) => {
-                give_up(endpoint_log, made, dead_letters, &failure, events).await;
+                endpoint_log
+                    .give_up(
+                        events.into_iter().map(|event| (event, failure.why.clone())).collect(),
+                        made,
+                    )
+                    .await;
                 if time_left == Some(Duration::ZERO) && !failure.is_final {
-                    give_up_overdue(endpoint_log, webhook, dead_letters, &failure).await;
+                    endpoint_log.give_up_overdue(&failure.why).await;
                 }
                 return;
             }
         }
     }
-}
-
-/// Gives up on all events without time left. With an attempt for each batch, most would expire while the server times out.
-async fn give_up_overdue(
-    endpoint_log: &mut EndpointLog,
-    webhook: &Webhook,
-    dead_letters: Option<Stream>,
-    failure: &Failure,
-) {
-    let (age_max, start) = (find_age_max(endpoint_log, webhook), clock::now());
-    loop {
-        endpoint_log.skip_old();
-        // The next delivery reports a log that cannot be read.
-        let mut events = endpoint_log
-            .read(endpoint_log.next(), BATCH_BYTES, EVENTS_MAX)
-            .await
-            .unwrap_or_default();
-        events.truncate(events.partition_point(|event| event.enqueued.0 + age_max <= start.0));
-        if events.is_empty() {
-            return;
-        }
-        give_up(endpoint_log, 0, dead_letters, failure, events).await;
-    }
-}
-
-/// In milliseconds.
-fn find_age_max(endpoint_log: &EndpointLog, webhook: &Webhook) -> u64 {
-    webhook.age_ms_max(endpoint_log.state.facts().settings.load().events_retention_ms())
-}
-
-/// The time until an event must become a dead letter.
-fn find_time_left(endpoint_log: &EndpointLog, webhook: &Webhook, event: &Event) -> Duration {
-    let age_max = find_age_max(endpoint_log, webhook);
-    Duration::from_millis((event.enqueued.0 + age_max).saturating_sub(clock::now().0))
-}
-
-async fn give_up(
-    endpoint_log: &mut EndpointLog,
-    made: u64,
-    dead_letters: Option<Stream>,
-    failure: &Failure,
-    events: Vec<Event>,
-) {
-    let count = events.len() as u64;
-    let Some(end) = events.last().map(|last| last.sequence + 1) else { return };
-    let why = &failure.why;
-    tracing::warn!(endpoint = endpoint_log.endpoint, count, why, "gave up on undeliverable events");
-    let outcome = dead_letters.map_or(DeliveryOutcome::Dropped, |_| DeliveryOutcome::DeadLettered);
-    add_receipts(endpoint_log, &events, outcome, &format!("{why}, after {made} attempts"));
-    match dead_letters {
-        Some(stream) => {
-            let mut letters = Vec::new();
-            for Event { origin, mut message, enqueued, .. } in events {
-                dead_letter::mark(&mut message, &endpoint_log.endpoint, why, made, enqueued);
-                letters.push((origin, message));
-            }
-            endpoint_log.move_events(stream, letters, end, clock::now()).await;
-            endpoint_log.state.health.count_dead_lettered(&endpoint_log.endpoint, count);
-        }
-        None => {
-            endpoint_log.advance(end);
-            endpoint_log.state.health.count_dropped(&endpoint_log.endpoint, count);
-        }
-    }
-}
-
-fn add_receipts(log: &EndpointLog, events: &[Event], outcome: DeliveryOutcome, detail: &str) {
-    log.state.health.add_receipts(&log.endpoint, log.summarize(events), outcome, detail);
 }

@@ -11,6 +11,7 @@ use ironhub_api::requests::fleet::*;
 use ironhub_api::requests::hub::*;
 use ironhub_api::requests::inspection::*;
 use ironhub_api::requests::jobs::*;
+use ironhub_api::requests::kafka::*;
 use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
 use ironhub_api::requests::provisioning::*;
@@ -360,6 +361,17 @@ answers! { leader:
     Administer { method, target, token } => {
         Ok(leader.services()?.administer(Administer { method, target, token }).await)
     };
+
+    JoinGroup { group, join } => leader.coordinator()?.join(&group, join).await;
+    SyncGroup { group, caller, assignments } => leader.coordinator()?.sync(&group, &caller, assignments).await;
+    SendHeartbeat { group, caller } => leader.coordinator()?.heartbeat(&group, &caller);
+    LeaveGroup { group, caller } => leader.coordinator()?.leave(&group, &caller).await;
+    CommitOffsets { group, caller, offsets } => leader.coordinator()?.commit(&group, &caller, offsets).await;
+    GetOffsets { group } => leader.coordinator()?.offsets(&group).await;
+    DeleteOffsets { group, partitions } => leader.coordinator()?.delete_offsets(&group, partitions).await;
+    GetGroup { group } => leader.coordinator()?.record(&group).await;
+    ListGroups {} => leader.coordinator()?.list();
+    DeleteGroup { group } => leader.coordinator()?.delete(&group).await;
 
     AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;
     HoldReceiver { key, claim, admission } => leader.event_logs().hold_receiver(key, claim, admission).await;

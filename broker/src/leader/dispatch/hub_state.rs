@@ -19,7 +19,7 @@ use crate::defects::Defect;
 use crate::leader::actor::Directory;
 use crate::leader::context::{NodeFacts, PartitionContext};
 use crate::leader::delivery::{Connectors, Health};
-use crate::leader::event_source::Cursors;
+use crate::leader::event_source::{Cursors, EventTimes};
 use crate::leader::provisioning::ProvisioningState;
 use crate::leader::query::QueryLimits;
 use crate::leader::system::SystemScope;
@@ -49,6 +49,7 @@ pub struct HubState {
     /// Set when the deliveries have started.
     pub(in crate::leader) connectors: OnceLock<Connectors>,
     pub(crate) cursors: Cursors,
+    pub(in crate::leader) event_times: EventTimes,
     pub(crate) provisioning: ProvisioningState,
     /// Set while the frontends run.
     pub(crate) services: ArcSwapOption<Box<dyn NodeServices>>,
@@ -82,6 +83,7 @@ impl HubState {
             health: Health::default(),
             connectors: OnceLock::new(),
             cursors: Cursors::default(),
+            event_times: EventTimes::default(),
             provisioning: ProvisioningState::default(),
             services: ArcSwapOption::empty(),
             loaded: Mutex::default(),
@@ -224,6 +226,7 @@ impl HubState {
             | DocumentKind::Cluster
             | DocumentKind::Positions
             | DocumentKind::Change
+            | DocumentKind::KafkaGroup
             | DocumentKind::SharedFile => Ok(()),
         }
     }

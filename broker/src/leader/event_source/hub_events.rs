@@ -18,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::{EventLogs, EventSource, LeaderRead};
+use crate::leader::dispatch::calls::confirm_lead;
 use crate::leader::{Answer, Leader, run_blocking};
 use crate::partition::records;
 
@@ -67,6 +68,10 @@ impl EventLogs<'_> {
         position: StartPosition,
     ) -> Result<u64, HubError> {
         let reader = self.leader.state.open_reader(partition, stream);
+        if reader.bounds().check_position(position).is_err() {
+            // The checkpoint may come from a follower that has applied more than this leader.
+            confirm_lead(self.leader.state.context_at(partition)?.partition()).await?;
+        }
         run_blocking(move || reader.resolve(position)).await?
     }
 

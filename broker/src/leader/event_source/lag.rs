@@ -4,23 +4,25 @@
 //! The node of a receiver knows it. The system leader stores these positions, so that a group that has stopped is still
 //! behind after a restart.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use futures_util::{StreamExt, stream};
 use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::event_logs::{
-    EventLogList, EventLogStatus, GroupLag, GroupState, Lag, PartitionLag,
+    EventLogList, EventLogStatus, GroupLag, GroupProtocol, GroupState, Lag, PartitionLag,
 };
 use ironhub_api::requests::inspection::{GetPositions, Position, StoredPositions};
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::ids::PartitionId;
+use ironhub_domain::kafka::GroupRecord;
 use ironhub_domain::partition::{ConsumerGroup, EventLog, Stream};
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::routing::EndpointKind;
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::version::ClusterVersion;
+use parking_lot::Mutex;
 
 use super::EventLogs;
 use crate::clock;
@@ -31,11 +33,19 @@ use crate::metrics::hub::{self as meters, GaugeSet};
 /// A log that nobody has ever read is a problem after this part of the retention time. Earlier, its reader may not exist yet.
 const NEVER_READ_DIVISOR: u64 = 4;
 
+/// Entries of [`EventTimes`], above which it starts again.
+const EVENT_TIMES_MAX: usize = 50_000;
+
+/// The times of the events at which groups stand, by sequence number. Without it, each stopped group would cost a read from the disk
+/// for each partition and each request.
+pub(in crate::leader) type EventTimes = Mutex<HashMap<(Stream, PartitionId, u64), UnixMs>>;
+
 /// The positions of all groups in all logs.
 struct AllPositions {
     /// `$Default` comes first.
     groups: Vec<ConsumerGroup>,
     logs: Vec<LogPositions>,
+    kafka_groups: Vec<GroupRecord>,
     missing_nodes: Vec<MissingNode>,
 }
 
@@ -133,13 +143,14 @@ impl EventLogs<'_> {
                 logs.push(LogPositions { name, stream, groups: groups.collect() });
             }
         }
-        Ok(AllPositions { groups, logs, missing_nodes: nodes.missing })
+        let kafka_groups = self.leader.system_records().kafka_groups()?;
+        Ok(AllPositions { groups, logs, kafka_groups, missing_nodes: nodes.missing })
     }
 
     async fn measure(self, all: &AllPositions) -> EventLogList {
         let mut logs = Vec::new();
         for log in &all.logs {
-            logs.push(self.measure_log(log, &all.groups).await);
+            logs.push(self.measure_log(log, all).await);
         }
         EventLogList {
             time: clock::now(),
@@ -149,7 +160,7 @@ impl EventLogs<'_> {
         }
     }
 
-    async fn measure_log(self, log: &LogPositions, groups: &[ConsumerGroup]) -> EventLogStatus {
+    async fn measure_log(self, log: &LogPositions, all: &AllPositions) -> EventLogStatus {
         let (sizes, missing_partitions) = self.read_sizes(log.stream).await;
         let mut status = EventLogStatus {
             name: log.name.clone(),
@@ -157,11 +168,15 @@ impl EventLogs<'_> {
             bytes: sizes.iter().map(|(_, log)| log.bytes()).sum(),
             ..EventLogStatus::default()
         };
+        let kafka_groups = Vec::from_iter(
+            all.kafka_groups.iter().filter(|group| group.logs().contains(&log.stream)),
+        );
         let is_never_read = status.events > 0
+            && kafka_groups.is_empty()
             && !log.groups.iter().any(is_known)
             && !self.leader.facts().routes.load().has_only_dead_letters(log.stream);
         for (index, (group, StoredPositions { positions, .. })) in
-            groups.iter().zip(&log.groups).enumerate()
+            all.groups.iter().zip(&log.groups).enumerate()
         {
             let state = match positions.iter().map(|position| position.readers).max() {
                 Some(0) => GroupState::Stopped,
@@ -188,11 +203,17 @@ impl EventLogs<'_> {
                 clock::now(),
             ));
         }
+        for group in kafka_groups {
+            status.groups.push(self.measure_kafka_group(group, log.stream, &sizes).await);
+        }
         EventLogStatus { missing_partitions, ..status }
     }
 
     /// Returns the counters of a log in each partition, and the numbers of the partitions that have failed.
-    async fn read_sizes(self, stream: Stream) -> (Vec<(PartitionId, EventLog)>, Vec<u32>) {
+    pub(super) async fn read_sizes(
+        self,
+        stream: Stream,
+    ) -> (Vec<(PartitionId, EventLog)>, Vec<u32>) {
         let mut reads = stream::iter(PartitionId::devices(self.leader.partition_count()))
             .map(|id| async move { (id, self.find_backlog(id, stream, u64::MAX).await) })
             .buffered(BACKLOGS_AT_ONCE);
@@ -206,7 +227,7 @@ impl EventLogs<'_> {
         (sizes, missing)
     }
 
-    async fn measure_partition(
+    pub(super) async fn measure_partition(
         self,
         id: PartitionId,
         stream: Stream,
@@ -214,12 +235,29 @@ impl EventLogs<'_> {
         position: Option<&Position>,
     ) -> PartitionLag {
         let from = position.map_or(0, |position| position.next);
+        let known = self
+            .leader
+            .state
+            .event_times
+            .lock()
+            .get(&(stream, id, from.max(log.first_sequence)))
+            .copied();
         let (log, oldest) = if log.count_from(from) == 0 {
             (log, None)
+        } else if known.is_some() {
+            (log, known)
         } else {
             // A group that cannot read past a damaged event is behind, too.
             let estimate = position.map_or(log.last_enqueued, |position| position.last_active);
-            self.find_backlog(id, stream, from).await.unwrap_or((log, Some(estimate)))
+            let backlog = self.find_backlog(id, stream, from).await;
+            if let Ok((log, Some(time))) = backlog {
+                let mut times = self.leader.state.event_times.lock();
+                if times.len() >= EVENT_TIMES_MAX {
+                    times.clear();
+                }
+                times.insert((stream, id, from.max(log.first_sequence)), time);
+            }
+            backlog.unwrap_or((log, Some(estimate)))
         };
         describe_partition(id, position, &log, oldest, clock::now())
     }
@@ -270,7 +308,7 @@ fn describe_partition(
     }
 }
 
-fn describe_group(
+pub(super) fn describe_group(
     name: &str,
     state: GroupState,
     partitions: Vec<PartitionLag>,
@@ -288,6 +326,7 @@ fn describe_group(
     let oldest = UnixMs(now.0.saturating_sub(lag_ms));
     GroupLag {
         name: name.into(),
+        protocol: GroupProtocol::Amqp,
         state,
         behind_since: match lag.expired_events {
             0 => (lag_ms > limit_ms).then_some(oldest),

@@ -6,11 +6,13 @@
 
 mod cursors;
 mod hub_events;
+mod kafka_lag;
 mod lag;
 mod receivers;
 pub(super) mod trimming;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use ironhub_domain::HubError;
@@ -24,7 +26,14 @@ use super::Leader;
 
 pub(crate) use cursors::{Cursor, Cursors};
 pub(crate) use hub_events::HubEvents;
+pub(super) use kafka_lag::find_kafka_position;
+pub(super) use lag::EventTimes;
 pub(crate) use receivers::Receivers;
+
+/// Events that are at most this far from the end of the log are still in memory, so reading them does not block the thread.
+pub(crate) const RECENT_EVENTS: u64 = 1_024;
+/// Time without new events on this node after which a consumer asks the leader, because the replica here may lag.
+pub(crate) const LAG_TIME: Duration = Duration::from_secs(1);
 
 /// Resolves to events from the leader, with the counters of its log.
 pub type LeaderRead = BoxFuture<'static, Result<(Vec<Event>, EventLog), HubError>>;

@@ -26,6 +26,7 @@ use super::search::find_copy;
 use super::{Inspector, read_disk};
 use crate::leader::context::{Routes, Telemetry};
 use crate::leader::delivery::{self, Health};
+use crate::leader::event_source::find_kafka_position;
 use crate::links::{NodeReplies, merge_missing};
 
 impl Inspector<'_> {
@@ -48,7 +49,12 @@ impl Inspector<'_> {
             is_brief: false,
         });
         let NodeReplies { replies, missing } = positions.await;
-        let positions: Vec<_> = replies.into_values().flatten().collect();
+        let mut positions: Vec<_> = replies.into_values().flatten().collect();
+        for group in self.leader.system_records().kafka_groups()? {
+            let committed =
+                group.offsets.keys().filter(|key| PartitionId::Device(key.partition) == partition);
+            positions.extend(committed.filter_map(|key| find_kafka_position(&group, *key)));
+        }
         let routes = self.leader.facts().routes.load_full();
         let find = move |reader| find_copy(&reader, &device, key, routes.table().routing());
         let copies: Vec<Option<Event>> =

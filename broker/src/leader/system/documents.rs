@@ -9,6 +9,7 @@ use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::job::Job;
 use ironhub_domain::job::transfer::TransferJob;
+use ironhub_domain::kafka::GroupRecord;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::registry::{IfMatch, PutMode};
 
@@ -55,6 +56,14 @@ impl Body for StoredPositions {
 
     fn id(&self) -> &str {
         &self.id
+    }
+}
+
+impl Body for GroupRecord {
+    const KIND: DocumentKind = DocumentKind::KafkaGroup;
+
+    fn id(&self) -> &str {
+        &self.name
     }
 }
 

@@ -127,7 +127,7 @@ impl SystemRecords<'_> {
             else {
                 return Ok(());
             };
-            let (reading, is_certain) = self.list_readers().await;
+            let (reading, is_certain) = self.list_readers().await?;
             let unread =
                 consumers.find_unread(&doubling.unread, &reading, layout.active, Instant::now());
             if !unread.is_empty() {
@@ -150,7 +150,7 @@ impl SystemRecords<'_> {
     }
 
     /// Also returns whether all nodes have answered, and each group that they remember has a receiver.
-    async fn list_readers(self) -> (Readers, bool) {
+    async fn list_readers(self) -> Result<(Readers, bool), HubError> {
         let endpoints = self.leader.inspector().list_endpoints();
         let nodes = self
             .leader
@@ -170,10 +170,23 @@ impl SystemRecords<'_> {
                 }
             }
         }
+        for group in self.kafka_groups()? {
+            for (assigned, _) in group.owners() {
+                if let Some((endpoint, ..)) =
+                    endpoints.iter().find(|(_, stream, _)| *stream == assigned.log)
+                {
+                    let key = (endpoint.clone(), format!("{} (Kafka)", group.name));
+                    reading
+                        .entry(key)
+                        .or_default()
+                        .insert(PartitionId::Device(assigned.partition), 1);
+                }
+            }
+        }
         let known = reading.len();
         reading.retain(|_, partitions| !partitions.is_empty());
         let is_certain = nodes.missing.is_empty() && reading.len() == known;
-        (reading, is_certain)
+        Ok((reading, is_certain))
     }
 
     /// One attempt. Returns when the sessions of both partitions work again, so that only one partition waits at a time. The error is

@@ -20,6 +20,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
 use super::configurations::{Counts, RecentCounts};
+use super::coordinator::GroupTable;
 use super::{HubState, Leader};
 use crate::partition::Partition;
 use notices::NoticeQueues;
@@ -37,6 +38,7 @@ pub(crate) struct SystemScope {
     pub(super) notices: NoticeQueues,
     pub(super) counts: Counts,
     pub(super) rollouts: RecentCounts,
+    pub(super) kafka_groups: GroupTable,
     /// The size of the changes that were stored in this term.
     change_bytes: watch::Sender<usize>,
     /// Locked while a job event is stored, so that no event is stored twice.
@@ -61,6 +63,7 @@ impl SystemScope {
             notices: NoticeQueues::new(state),
             counts: Counts::default(),
             rollouts: RecentCounts::default(),
+            kafka_groups: GroupTable::default(),
             change_bytes: watch::Sender::new(0),
             job_events: Mutex::default(),
             transfers: Mutex::default(),
@@ -98,8 +101,10 @@ impl Leader {
                 moved.await;
             }
         };
+        let Ok(coordinator) = self.coordinator() else { return };
         tokio::join!(
             forget,
+            coordinator.keep_time(),
             self.configurator().keep_rolled_out(),
             self.configurator().follow_plans(),
             self.system_records().trim_changes(),

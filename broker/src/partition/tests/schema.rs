@@ -8,6 +8,7 @@ use ironhub_api::wire::Schema;
 use ironhub_domain::configuration::StoredConfiguration;
 use ironhub_domain::job::Job;
 use ironhub_domain::job::transfer::TransferJob;
+use ironhub_domain::kafka::GroupRecord;
 use ironhub_domain::partition::Command;
 use ironhub_domain::provisioning::{DeviceAuthority, Enrollment, LinkedHub, Registration};
 
@@ -42,6 +43,7 @@ fn build_schema() -> Schema {
     schema.add_root::<LinkedHub>("body of a linked hub document");
     schema.add_root::<DeviceAuthority>("body of the device authority document");
     schema.add_root::<StoredPositions>("body of a positions document");
+    schema.add_root::<GroupRecord>("body of a Kafka group document");
     schema.add_root::<Continuation>("continuation token");
     schema.add_root::<crate::node::backup::format::BackupEntry>("entry of a backup");
     describe_calls(&mut schema);

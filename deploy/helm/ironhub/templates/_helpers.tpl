@@ -95,6 +95,11 @@ the values: `text` for environment variables, or `toml`. */}}
 {{ toJson $flat }}
 {{- end }}
 
+{{/* The hub tells all Kafka clients the same port, so the service must have this one. */}}
+{{- define "ironhub.kafkaPort" -}}
+{{ get (include "ironhub.flat" (list .Values.settings "" "text") | fromJson) "kafka.advertise_port" | int | default 9093 }}
+{{- end }}
+
 {{/* Account, image credentials and placement, which are the same for all pods. Arguments: the root context, and additional
 tolerations. */}}
 {{- define "ironhub.podBase" -}}

@@ -30,7 +30,7 @@ not restart its first node. */}}
   value: {{ concat $services (eq .Values.tls.source "hub" | ternary .Values.tls.dnsNames list) | join "," | quote }}
 - name: IRONHUB_HUB_PARTITIONS
   value: {{ .Values.partitions | quote }}
-{{- range $name, $port := dict "MQTTS" "8883" "AMQPS" "5671" "HTTPS" "443" "ADMIN" "9600" "CLUSTER" "7400" }}
+{{- range $name, $port := dict "MQTTS" "8883" "AMQPS" "5671" "HTTPS" "443" "KAFKA" "9093" "ADMIN" "9600" "CLUSTER" "7400" }}
 - name: IRONHUB_{{ $name }}_LISTEN
   value: {{ printf "%s:%s" $.Values.listenAddress $port | quote }}
 {{- end }}

@@ -23,7 +23,7 @@ spec:
       {{- include "ironhub.nodeSelector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    - ports: [{port: mqtts}, {port: amqps}, {port: https}{{ if .Values.gateway.enabled }}, {port: gateway}{{ end }}]
+    - ports: [{port: mqtts}, {port: amqps}, {port: https}, {port: kafka}{{ if .Values.gateway.enabled }}, {port: gateway}{{ end }}]
       {{- with .Values.networkPolicy.clients }}
       from:
         # Jobs and tests of the release are clients, too.

@@ -23,6 +23,7 @@ spec:
     - {name: mqtts, port: 8883, targetPort: mqtts{{ with .Values.service.nodePorts.mqtts }}, nodePort: {{ . }}{{ end }}}
     - {name: amqps, port: 5671, targetPort: amqps{{ with .Values.service.nodePorts.amqps }}, nodePort: {{ . }}{{ end }}}
     - {name: https, port: 443, targetPort: https{{ with .Values.service.nodePorts.https }}, nodePort: {{ . }}{{ end }}}
+    - {name: kafka, port: {{ include "ironhub.kafkaPort" . }}, targetPort: kafka{{ with .Values.service.nodePorts.kafka }}, nodePort: {{ . }}{{ end }}}
 {{- if .Values.gateway.enabled }}
 ---
 # Adapters act for many devices, so their port is not part of the service that can be public.

@@ -98,6 +98,7 @@ spec:
             - {name: mqtts, containerPort: 8883}
             - {name: amqps, containerPort: 5671}
             - {name: https, containerPort: 443}
+            - {name: kafka, containerPort: 9093}
             {{- if .Values.gateway.enabled }}
             - {name: gateway, containerPort: 7443}
             {{- end }}

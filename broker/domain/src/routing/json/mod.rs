@@ -1,5 +1,5 @@
 //! The JSON form of a routing document. The names are those of Azure's resource manager (`properties.routing` of an IoT
-//! hub), except for `webhooks`.
+//! hub), except for `webhooks` and `postgresTables`.
 //!
 //! ```json
 //! {"routes": [{"name", "source", "condition", "endpointNames": [], "isEnabled"}],
@@ -9,6 +9,7 @@
 //!    "eventHubs": [{"name"}],
 //!    "storageContainers": [{"name", "containerName" or "containerUri", "fileNameFormat", "batchFrequencyInSeconds",
 //!                           "maxChunkSizeInBytes", "encoding": "Avro" or "JSON"}],
+//!    "postgresTables": [{"name", "url", "password", "table", "createTable", "bodyFormat", "deadLetterEndpointName"}],
 //!    "webhooks": [{"name", "url", "secret", "headers": {}, "timeoutInSeconds", "maxDeliveryCount",
 //!                  "retryDelayInSeconds", "maxRetryDelayInSeconds", "deadLetterEndpointName"}]},
 //!  "enrichments": [{"key", "value", "endpointNames": []}]}

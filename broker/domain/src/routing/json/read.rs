@@ -8,8 +8,8 @@ use crate::event::MessageSource;
 use crate::json::{self, Fields, ValueFields, memory};
 use crate::limits::ROUTING_JSON_BYTES_MAX;
 use crate::routing::{
-    BlobNameFormat, ContainerLocation, Encoding, Endpoint, EndpointKind, Enrichment, Fallback,
-    Route, Routing, Storage, Webhook,
+    BlobNameFormat, BodyFormat, ContainerLocation, DatabaseUrl, Encoding, Endpoint, EndpointKind,
+    Enrichment, Fallback, Postgres, Route, Routing, Storage, Webhook,
 };
 
 /// Default retry settings of a webhook. Further events of the partition wait behind a failing one.
@@ -32,10 +32,11 @@ const UNSUPPORTED_LISTS: [&str; 4] =
     ["serviceBusQueues", "serviceBusTopics", "cosmosDBSqlContainers", "cosmosDBSqlCollections"];
 
 /// The types of endpoints: the name of the list, the `type` in a list with all types, and the parser.
-pub(in crate::routing) const ENDPOINT_KINDS: [(&str, &str, ReadKind); 3] = [
+pub(in crate::routing) const ENDPOINT_KINDS: [(&str, &str, ReadKind); 4] = [
     ("eventHubs", "eventHub", read_event_log),
     ("storageContainers", "storageContainer", read_storage),
     ("webhooks", "webhook", read_webhook),
+    ("postgresTables", "postgresTable", read_postgres),
 ];
 
 pub(in crate::routing) type ReadKind = fn(&ValueFields<'_>) -> Result<EndpointKind, HubError>;
@@ -100,6 +101,11 @@ impl Routing {
                         container: ContainerLocation::Uri(known), ..
                     }),
                 ) if *ours == super::write::masked_uri(known) => ours.clone_from(known),
+                (EndpointKind::Postgres(ours), EndpointKind::Postgres(known))
+                    if ours.url == known.url && ours.password.as_deref() == Some(MASKED) =>
+                {
+                    ours.password.clone_from(&known.password)
+                }
                 _ => {}
             }
         }
@@ -195,7 +201,8 @@ pub(in crate::routing) fn read_typed_endpoint(value: &Value) -> Result<Endpoint,
     let wanted = fields.required_text("type")?;
     match ENDPOINT_KINDS.into_iter().find(|(_, kind, _)| kind.eq_ignore_ascii_case(&wanted)) {
         Some((_, _, kind)) => read_endpoint(fields, kind),
-        None => fields.refuse("type", "must be one of: eventHub, storageContainer, webhook"),
+        None => fields
+            .refuse("type", "must be one of: eventHub, storageContainer, webhook, postgresTable"),
     }
 }
 
@@ -297,6 +304,34 @@ fn read_storage(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
         batch_seconds: fields.number("batchFrequencyInSeconds")?.unwrap_or(BATCH_SECONDS),
         batch_bytes: fields.number("maxChunkSizeInBytes")?.unwrap_or(BATCH_BYTES),
         encoding,
+        is_paused: fields.flag("isPaused")?.unwrap_or(false),
+    }))
+}
+
+fn read_postgres(fields: &ValueFields<'_>) -> Result<EndpointKind, HubError> {
+    allow_only(
+        fields,
+        &[
+            "url",
+            "password",
+            "table",
+            "createTable",
+            "bodyFormat",
+            "deadLetterEndpointName",
+            "isPaused",
+        ],
+    )?;
+    let (url, password) = DatabaseUrl::split_password(&fields.required_text("url")?)
+        .or_else(|why| fields.refuse("url", why))?;
+    let formats = [("auto", BodyFormat::Auto), ("bytes", BodyFormat::Bytes)];
+    let own_log = Postgres::default_dead_letters(&fields.required_text("name")?);
+    Ok(EndpointKind::Postgres(Postgres {
+        url,
+        password: password.or(fields.nonempty_text("password")?),
+        table: fields.required_text("table")?,
+        create_table: fields.flag("createTable")?.unwrap_or(false),
+        body_format: fields.one_of("bodyFormat", &formats)?.unwrap_or(BodyFormat::Auto),
+        dead_letters: fields.text("deadLetterEndpointName")?.unwrap_or(own_log),
         is_paused: fields.flag("isPaused")?.unwrap_or(false),
     }))
 }

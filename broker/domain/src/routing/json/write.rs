@@ -7,8 +7,8 @@ use super::MASKED;
 use crate::event::MessageSource;
 use crate::routing::route::{BUILT_IN, FALLBACK};
 use crate::routing::{
-    ContainerLocation, Endpoint, EndpointKind, Enrichment, Fallback, Route, Routing, Storage,
-    Webhook,
+    ContainerLocation, Endpoint, EndpointKind, Enrichment, Fallback, Postgres, Route, Routing,
+    Storage, Webhook,
 };
 
 /// The reply of `/routing`.
@@ -39,6 +39,9 @@ pub struct EndpointLists {
     pub event_hubs: Vec<Named<()>>,
     pub storage_containers: Vec<Named<Storage>>,
     pub webhooks: Vec<Named<Webhook>>,
+    /// Omitted if empty, because version 0.1 refuses it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub postgres_tables: Vec<Named<Postgres>>,
 }
 
 /// An element of [`EndpointLists`].
@@ -114,6 +117,9 @@ impl Routing {
                     lists.storage_containers.push(Named { name, settings })
                 }
                 EndpointKind::Webhook(settings) => lists.webhooks.push(Named { name, settings }),
+                EndpointKind::Postgres(settings) => {
+                    lists.postgres_tables.push(Named { name, settings })
+                }
             }
         }
         json!(RoutingView {
@@ -161,7 +167,10 @@ impl Endpoint {
             EndpointKind::Storage(Storage { container: ContainerLocation::Uri(uri), .. }) => {
                 *uri = masked_uri(uri);
             }
-            EndpointKind::Storage(_) | EndpointKind::EventLog => {}
+            EndpointKind::Postgres(Postgres { password: Some(password), .. }) => {
+                *password = MASKED.into()
+            }
+            EndpointKind::Storage(_) | EndpointKind::Postgres(_) | EndpointKind::EventLog => {}
         }
         endpoint
     }

@@ -47,7 +47,7 @@ fn invalid_documents() {
     check(json!({"endpoints": [{"name": "x"}]}), "an endpoint: type is required");
     check(
         json!({"endpoints": [{"name": "x", "type": "queue"}]}),
-        "an endpoint: type must be one of: eventHub, storageContainer, webhook",
+        "an endpoint: type must be one of: eventHub, storageContainer, webhook, postgresTable",
     );
     check(
         json!({"endpoints": {"serviceBusQueues": [{}]}}),

@@ -20,7 +20,7 @@ async fn connect(
     let (near, far) = duplex(capacity);
     let name = ServerName::try_from("localhost").unwrap();
     let accepting = async {
-        let mut stream = handshake::accept(far, 0, &server.config, None).await.unwrap();
+        let (mut stream, _) = handshake::accept(far, 0, &server.config, None).await.unwrap();
         stream.write_u8(1).await.unwrap();
         stream.flush().await.unwrap();
         stream
@@ -106,7 +106,7 @@ async fn data_of_a_client_that_left_before_its_session_ticket_is_delivered() {
         client.shutdown().await.unwrap();
     };
     let ((), accepted) = tokio::join!(leaving, handshake::accept(far, 0, &server.config, None));
-    let mut stream = accepted.unwrap();
+    let (mut stream, _) = accepted.unwrap();
     // An HTTP server flushes before it has processed the request.
     stream.flush().await.unwrap();
     let mut received = Vec::new();

@@ -38,7 +38,7 @@ use super::wake_flag::WakeFlag;
 use super::{missing, no_partition};
 use crate::clock;
 use crate::frontends::amqp::{address, errors, metrics};
-use crate::leader::event_source::{Cursor, EventSource};
+use crate::leader::event_source::{Cursor, EventSource, LAG_TIME, RECENT_EVENTS};
 use crate::router::Router;
 
 /// Size of the events in one read, encoded.
@@ -49,14 +49,9 @@ const LEADER_READ_BYTES: usize = 128 * 1024;
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// Bytes that a receiver sends before the other receivers of its connection have their turn.
 const TURN_BYTES: usize = 16 * 1024;
-/// Events that are at most this far from the end of the log are still in memory, so reading them does not block the
-/// thread.
-const RECENT_EVENTS: u64 = 1_024;
 /// The announced `max-message-size`: the largest event with its annotations and properties.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Time without new events on this node after which the leader is asked, because the replica here may lag.
-const LAG_TIME: Duration = Duration::from_secs(1);
 /// Pause after the leader has failed, on a node without a replica.
 const RETRY_TIME: Duration = Duration::from_millis(100);
 const RUNTIME_METRIC: &str = "com.microsoft:enable-receiver-runtime-metric";

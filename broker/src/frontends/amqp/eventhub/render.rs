@@ -1,7 +1,7 @@
 //! Encodes events as AMQP messages (service-protocols.md 4.7, 4.8).
 
 use bytes::Bytes;
-use ironhub_domain::event::{Event, MessageSource};
+use ironhub_domain::event::Event;
 use ironhub_domain::partition::EventLog;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::amqp::codec::Compound;
@@ -9,6 +9,7 @@ use ironhub_wire::amqp::message::MessageBuilder;
 use ironhub_wire::amqp::{MessageId, Properties, Symbol, Text};
 
 use crate::frontends::amqp::long;
+use crate::frontends::annotations;
 
 /// Space for annotations and system properties, so that most messages are encoded without a reallocation.
 const AROUND_BYTES: usize = 640;
@@ -56,39 +57,14 @@ fn runtime_metrics(map: &mut Compound<'_>, log: &EventLog, read_at: UnixMs) {
 }
 
 fn annotations(map: &mut Compound<'_>, event: &Event) {
-    let origin = &event.origin;
-    let system = &event.message.system;
     let enqueued = long(event.enqueued.0);
     map.symbol("x-opt-sequence-number").long(long(event.sequence));
     map.symbol("x-opt-offset").text(&event.offset.to_string());
     map.symbol("x-opt-enqueued-time").timestamp(enqueued);
-    map.symbol("x-opt-partition-key").text(origin.device.as_str());
-    // Job events have the name of the job in this field, which is not a device.
-    if origin.source != MessageSource::JobLifecycle {
-        map.symbol("iothub-connection-device-id").text(origin.device.as_str());
-    }
-    if let Some(module) = &origin.module {
-        map.symbol("iothub-connection-module-id").text(module.as_str());
-    }
-    // Hub-generated events have no device credentials.
-    if origin.source == MessageSource::Telemetry {
-        map.symbol("iothub-connection-auth-generation-id").text(&origin.generation);
-        map.symbol("iothub-connection-auth-method").text(origin.auth.json());
-    }
-    map.symbol("iothub-enqueuedtime").timestamp(enqueued);
-    map.symbol("iothub-message-source").text(origin.source.annotation());
-    let texts = [
-        ("dt-dataschema", &origin.model_id),
-        ("dt-subject", &system.component_name),
-        ("iothub-interface-id", &system.interface_id),
-        ("iothub-message-schema", &system.message_schema),
-        ("iothub-outputname", &system.output_name),
-        ("iothub-creation-time-utc", &system.creation_time),
-    ];
-    for (key, text) in texts {
-        if let Some(text) = text {
-            map.symbol(key).text(text);
-        }
+    map.symbol("x-opt-partition-key").text(event.origin.device.as_str());
+    map.symbol(annotations::ENQUEUED_TIME).timestamp(enqueued);
+    for (name, text) in annotations::list(event) {
+        map.symbol(name).text(text);
     }
 }
 
@@ -113,7 +89,9 @@ fn milliseconds(text: &str) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
-    use ironhub_domain::event::{AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, Origin};
+    use ironhub_domain::event::{
+        AppProperty, AuthMethod, AuthScope, AuthType, D2cMessage, MessageSource, Origin,
+    };
     use ironhub_domain::ids::DeviceId;
     use ironhub_wire::amqp::{Message, Value};
 

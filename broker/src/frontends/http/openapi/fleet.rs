@@ -1,4 +1,4 @@
-//! Schemas of the bodies that create rollouts, jobs on the registry, and endpoints.
+//! Schemas of the bodies that create rollouts, jobs on the registry and endpoints, or reset Kafka groups.
 
 use serde_json::{Value, json};
 
@@ -8,8 +8,13 @@ fn member(kind: &str, description: &str) -> Value {
     json!({"type": kind, "description": description})
 }
 
-pub(super) fn schemas() -> [(&'static str, Value); 3] {
-    [("Rollout", rollout()), ("RegistryJob", registry_job()), ("EndpointPatch", endpoint_patch())]
+pub(super) fn schemas() -> [(&'static str, Value); 4] {
+    [
+        ("Rollout", rollout()),
+        ("RegistryJob", registry_job()),
+        ("EndpointPatch", endpoint_patch()),
+        ("OffsetReset", offset_reset()),
+    ]
 }
 
 fn rollout() -> Value {
@@ -57,8 +62,21 @@ fn endpoint_patch() -> Value {
         "retryDelayInSeconds": {"type": "integer"},
         "maxRetryDelayInSeconds": {"type": "integer"},
         "deadLetterEndpointName": {"type": "string"},
+        "password": member("string", "The password for PostgreSQL, unless the URL has it"),
+        "table": member("string", "NAME or SCHEMA.NAME of a PostgreSQL table"),
+        "createTable": member("boolean", "Whether the hub creates a missing table"),
+        "bodyFormat": {"type": "string", "enum": ["auto", "bytes"]},
     }));
     patch["description"] =
         "A JSON merge patch of the endpoint. Null restores a default value".into();
     patch
+}
+
+fn offset_reset() -> Value {
+    object(json!({
+        "to": member("string", "earliest, latest, time:RFC3339, or with a partition also sequence:N"),
+        "log": member("string", "An event log, such as events. With it, the group may be new. By default, all logs of the group"),
+        "partition": member("integer", "By default, all partitions"),
+        "dryRun": member("boolean", "Only return the changes"),
+    }))
 }

@@ -10,7 +10,7 @@ use ironhub_domain::console::Role;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::partition::Stream;
-use ironhub_domain::routing::{Endpoint, EndpointKind, Part, Routing, RoutingTable, Webhook};
+use ironhub_domain::routing::{Endpoint, EndpointKind, Part, Routing, RoutingTable};
 use ironhub_domain::twin::Object;
 use ironhub_domain::version::ClusterVersion;
 
@@ -72,13 +72,13 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |call| Box::pin(list_dead_letters(call)),
     )
     .role(Role::Owner)
-    .doc("List the dead letters of a webhook, the newest first", OBJECT)
+    .doc("List the dead letters of an endpoint, the newest first", OBJECT)
     .query(&[("deviceId", "Id"), ("contains", "Text"), ("before", "Text"), ("top", "Top")]),
     Operation::new("POST", &["routing/endpoints/{}/redeliver"], "redeliver", ACCESS, |call| {
         Box::pin(redeliver(call))
     })
     .role(Role::Owner)
-    .doc("Send the dead letters in the dead-letter endpoint of a webhook again", OBJECT)
+    .doc("Send the dead letters in the dead-letter endpoint of an endpoint again", OBJECT)
     .query(&[("before", "Text")])
     .changes(Subject::Hub, "Sent the dead letters of {} again"),
 ];
@@ -156,6 +156,7 @@ async fn test(call: Call<'_>) -> Result<Reply, HttpError> {
     if !patch.is_empty() {
         *endpoint = endpoint.with_patch(&patch)?;
         routing.keep_secrets(&stored);
+        routing.add_dead_letter_logs();
         RoutingTable::compile(&routing, router.hub_host())?;
     }
     typed_reply(&router.test_endpoint(find(&mut routing, name)?).await?)
@@ -167,8 +168,8 @@ fn find_dead_letters(call: &Call<'_>) -> Result<Stream, HttpError> {
     let endpoints = call.context.router.list_endpoints();
     let find = |name: &str| endpoints.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
     let (.., kind) = find(name).ok_or_else(|| HttpError::not_found("endpoint", name))?;
-    let EndpointKind::Webhook(Webhook { dead_letters: Some(log), .. }) = kind else {
-        return refuse(format!("endpoint {name:?} is not a webhook with a dead-letter endpoint"));
+    let Some(log) = kind.dead_letters() else {
+        return refuse(format!("endpoint {name:?} has no dead-letter endpoint"));
     };
     match find(log) {
         Some((_, stream, EndpointKind::EventLog)) => Ok(*stream),

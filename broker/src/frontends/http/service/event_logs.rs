@@ -1,5 +1,6 @@
 //! `/eventLogs`: the lag of consumer groups (docs/features/event-logs.md) [choice: Azure IoT Hub does not know it].
 
+use ironhub_api::replies::event_logs::GroupProtocol;
 use ironhub_api::requests::inspection::ForgetPositions;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
@@ -47,7 +48,9 @@ async fn forget(call: Call<'_>) -> Result<Reply, HttpError> {
     let logs = router.list_event_logs().await?.logs;
     let log = logs.iter().find(|log| log.name.eq_ignore_ascii_case(call.id()));
     let log = log.ok_or_else(|| HttpError::not_found("event log", call.id()))?;
-    if log.groups.iter().any(|known| known.name == group && known.lag.receivers > 0) {
+    if log.groups.iter().any(|known| {
+        known.protocol == GroupProtocol::Amqp && known.name == group && known.lag.receivers > 0
+    }) {
         let why = format!("consumer group {group:?} is reading; stop its receivers first");
         return Err(HubError::InvalidArgument(why).into());
     }

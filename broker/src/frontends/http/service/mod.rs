@@ -18,6 +18,7 @@ pub mod feedback;
 pub mod fleet;
 pub mod inspection;
 pub mod jobs;
+pub mod kafka_groups;
 pub mod keys;
 pub mod messages;
 pub(super) mod module_json;

@@ -147,14 +147,19 @@ async fn put_part(call: Call<'_>) -> Result<Reply, HttpError> {
 
 /// The check of the whole document would only say that the deleted endpoint is missing.
 fn check_unused(routing: &Routing, name: &str) -> Result<(), HubError> {
-    let is_it = |used: &String| used.eq_ignore_ascii_case(name);
-    let routes = routing.routes.iter().filter(|route| route.endpoints.iter().any(is_it));
-    let webhooks = routing.endpoints.iter().filter(|endpoint| {
-        matches!(&endpoint.kind, EndpointKind::Webhook(webhook) if webhook.dead_letters.iter().any(is_it))
+    let routes = routing
+        .routes
+        .iter()
+        .filter(|route| route.endpoints.iter().any(|used| used.eq_ignore_ascii_case(name)));
+    let endpoints = routing.endpoints.iter().filter(|endpoint| {
+        endpoint.kind.dead_letters().is_some_and(|used| used.eq_ignore_ascii_case(name))
     });
-    let mut users = routes
-        .map(|route| ("route", &route.name))
-        .chain(webhooks.map(|endpoint| ("webhook", &endpoint.name)));
+    let mut users = routes.map(|route| ("route", &route.name)).chain(endpoints.map(|endpoint| {
+        match endpoint.kind {
+            EndpointKind::Webhook(_) => ("webhook", &endpoint.name),
+            _ => ("endpoint", &endpoint.name),
+        }
+    }));
     let Some((kind, user)) = users.next() else { return Ok(()) };
     Err(HubError::InvalidArgument(format!(
         "{kind} {user:?} uses endpoint {name:?}; change or delete the {kind} first"
@@ -226,7 +231,11 @@ async fn store(
     if_match: Option<IfMatch>,
 ) -> Result<String, HubError> {
     let version = hub.cluster_version();
+    routing.add_dead_letter_logs();
     for endpoint in &mut routing.endpoints {
+        if let EndpointKind::Postgres(_) = endpoint.kind {
+            version.require(ClusterVersion::V0_2, "a PostgreSQL endpoint")?;
+        }
         if endpoint.kind.is_paused() {
             version.require(ClusterVersion::V0_2, "pausing an endpoint")?;
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::changes::ChangeKind;
-use ironhub_api::replies::event_logs::{GroupLag, GroupState};
+use ironhub_api::replies::event_logs::{GroupLag, GroupProtocol, GroupState};
 use ironhub_api::replies::status::{
     DestinationStatus, DeviceCounts, HealthReport, HealthStatus, HubStatus,
 };
@@ -150,6 +150,7 @@ fn describe_group(log: &str, group: &GroupLag) -> DestinationStatus {
         name: log.into(),
         kind: EndpointKind::EventLog.type_name().into(),
         consumer_group: Some(group.name.clone()),
+        protocol: Some(group.protocol),
         readers: group.lag.receivers,
         partitions: group
             .partitions
@@ -167,21 +168,36 @@ fn describe_group(log: &str, group: &GroupLag) -> DestinationStatus {
 fn find_lag(log: &str, group: &GroupLag, now: UnixMs) -> Option<Problem> {
     let GroupLag { name, lag, .. } = group;
     let since = group.behind_since?;
-    let forget =
-        format!("If that is intended, run `ironhub consumer-group forget '{name}' --log {log}`.");
+    // Kafka clients choose the name, and people copy these commands.
+    let is_plain =
+        !name.starts_with('-') && name.chars().all(|c| c.is_alphanumeric() || "$._-: ".contains(c));
+    let argument = if is_plain { name } else { "NAME" };
+    let (kind, command, forget, subject) = match group.protocol {
+        GroupProtocol::Amqp => (
+            "consumer",
+            "consumer-group",
+            format!("forget '{name}' --log {log}"),
+            format!("{log}/{name}"),
+        ),
+        GroupProtocol::Kafka => {
+            ("Kafka", "kafka-group", format!("delete '{argument}'"), format!("{log}/kafka/{name}"))
+        }
+    };
+    let name = name.replace('`', "'");
+    let forget = format!("If that is intended, run `ironhub {command} {forget}`.");
     let (summary, next_step) = match group.state {
         GroupState::NeverRead | GroupState::Unused => {
             (format!("Nobody reads the event log `{log}`"), forget)
         }
         GroupState::Stopped => {
-            (format!("The consumer group `{name}` has stopped reading `{log}`"), forget)
+            (format!("The {kind} group `{name}` has stopped reading `{log}`"), forget)
         }
         GroupState::Reading => (
             format!(
-                "The consumer group `{name}` is {} behind in `{log}`",
+                "The {kind} group `{name}` is {} behind in `{log}`",
                 describe_seconds(lag.lag_seconds as u64)
             ),
-            format!("`ironhub consumer-group show '{name}'` lists its partitions."),
+            format!("`ironhub {command} show '{argument}'` lists its partitions."),
         ),
     };
     let loss = match (lag.expired_events, group.expiry_time) {
@@ -191,7 +207,7 @@ fn find_lag(log: &str, group: &GroupLag, now: UnixMs) -> Option<Problem> {
         (expired, _) => format!("Events that have expired unread: {expired}"),
     };
     let advice = format!("Events that wait: {}. {loss}. {next_step}", lag.lag_events);
-    Some(Problem::new("ConsumerBehind", &format!("{log}/{name}"), &summary, &advice, since))
+    Some(Problem::new("ConsumerBehind", &subject, &summary, &advice, since))
 }
 
 fn find_failure(name: &str, health: &HealthReport, now: UnixMs) -> Option<Problem> {

@@ -19,7 +19,7 @@ mod views;
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler};
 use bytes::Bytes;
-use ironhub_api::session::{SessionReply, SessionRequest};
+use ironhub_api::session::{Batch, SessionReply, SessionRequest};
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{Command, Outcome};
 
@@ -91,12 +91,12 @@ impl DeviceActor {
         let SessionCall { session, port, number, request, admission } = call;
         let is_live = self.sessions.live(session.module.as_ref(), session.number).is_some();
         match request {
-            SessionRequest::PublishWill { message, auth, model_id } => {
+            SessionRequest::PublishWill { message, auth, model_id, table_key } => {
                 let reply = Reply::Session(port, number, done);
                 self.store_d2c(
                     session.module,
                     (auth, model_id),
-                    &[*message],
+                    &Batch { messages: vec![*message], table_key },
                     admission,
                     reply,
                     ctx,
@@ -105,7 +105,7 @@ impl DeviceActor {
             _ if !is_live => port.reply(number, Err(HubError::SessionFenced)),
             SessionRequest::SendD2c(batch) => {
                 let reply = Reply::Session(port, number, done);
-                self.send_d2c(session.module.as_ref(), &batch.messages, admission, reply, ctx);
+                self.send_d2c(session.module.as_ref(), &batch, admission, reply, ctx);
             }
             SessionRequest::SettleC2d { lock, settlement } => {
                 let reply = Reply::Session(port, number, done);

@@ -1,5 +1,6 @@
 //! Device-to-cloud messages. The partition answers the sender when they are durable, without the actor.
 
+use ironhub_api::session::Batch;
 use ironhub_domain::event::{AuthMethod, D2cMessage};
 use ironhub_domain::ids::ModuleId;
 
@@ -14,7 +15,7 @@ impl DeviceActor {
     pub(super) fn send_d2c(
         &mut self,
         module: Option<&ModuleId>,
-        messages: &[D2cMessage],
+        batch: &Batch,
         admission: Option<Admission>,
         reply: Reply<()>,
         ctx: &mut Ctx,
@@ -22,7 +23,7 @@ impl DeviceActor {
         let Some(live) = self.sessions.current(module) else { return };
         let done = |result| drop(reply.send(result));
         let urgency = self.presence.rate_urgency(module);
-        self.identities.context().append(live.origin(), messages, admission, urgency, done);
+        self.identities.context().append(live.origin(), batch, admission, urgency, done);
         self.note_activity(module, ctx);
     }
 
@@ -37,14 +38,14 @@ impl DeviceActor {
         &mut self,
         module: Option<ModuleId>,
         (auth, model_id): (AuthMethod, Option<String>),
-        messages: &[D2cMessage],
+        batch: &Batch,
         admission: Option<Admission>,
         reply: Reply<()>,
         ctx: &mut Ctx,
     ) {
         let generation = self.identities.load_generation(module.as_ref());
         let checked = generation.and_then(|generation| {
-            messages.iter().try_for_each(D2cMessage::validate).map(|()| generation)
+            batch.messages.iter().try_for_each(D2cMessage::validate).map(|()| generation)
         });
         match checked {
             Ok(generation) => {
@@ -52,10 +53,10 @@ impl DeviceActor {
                 self.note_activity(module.as_ref(), ctx);
                 let origin = self.identities.to_origin(module, generation, auth, model_id);
                 let done = |result| drop(reply.send(result));
-                self.identities.context().append(&origin, messages, admission, urgency, done);
+                self.identities.context().append(&origin, batch, admission, urgency, done);
             }
             Err(error) => {
-                meters::d2c_refused(messages.len() as u64, &error);
+                meters::d2c_refused(batch.messages.len() as u64, &error);
                 let _ = reply.send(Err(error));
             }
         }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use actix::Addr;
 use actix::dev::SendError;
-use ironhub_api::session::SessionRequest;
+use ironhub_api::session::{Batch, SessionRequest};
 use ironhub_api::views::{Connected, Credentials, DeviceView};
 use ironhub_domain::HubError;
 use ironhub_domain::device::rate_limit::{Usage, Volume};
@@ -266,7 +266,14 @@ impl DeviceHandle {
         let admission = self.context().budget().admit(bytes).ok_or(HubError::Busy)?;
         self.count_accepted(bytes, volume);
         self.ask(move |actor, reply, ctx| {
-            actor.store_d2c(module, (auth, None), &messages, Some(admission), reply, ctx);
+            actor.store_d2c(
+                module,
+                (auth, None),
+                &Batch { messages, table_key: None },
+                Some(admission),
+                reply,
+                ctx,
+            );
         })
         .await
     }

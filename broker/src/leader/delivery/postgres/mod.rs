@@ -1,0 +1,174 @@
+//! Writes the events of a partition to a PostgreSQL table (docs/features/postgres.md).
+//!
+//! Like all deliveries, it repeats events after a failure. The table still has each one once: no failover or restore changes the
+//! [`TableKey`] of a message or gives it to another one, and the insert skips keys that exist.
+
+mod row;
+mod table;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use ironhub_api::requests::inspection::DeliveryOutcome;
+use ironhub_domain::event::{Event, TableKey};
+use ironhub_domain::routing::EndpointKind;
+use ironhub_traces::Destination;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::endpoint_log::EndpointLog;
+use crate::clock;
+use crate::leader::{Leader, run_blocking};
+use row::Row;
+use table::Connection;
+pub(super) use table::Table;
+
+/// Connections of one endpoint on one node. PostgreSQL accepts 100 by default, and a hub can have 1,024 partitions.
+const CONNECTIONS_MAX: usize = 4;
+/// Limits of one insert. If all its events are refused, their dead letters must fit one command.
+const BATCH_BYTES: usize = 512 * 1024;
+const BATCH_EVENTS: usize = 1000;
+/// Pause after a partition has caught up, so that its next transaction has more than one row.
+const LINGER_TIME: Duration = Duration::from_millis(100);
+/// Pauses after failures. They double.
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+
+/// The connections that the partitions of an endpoint share.
+pub(super) struct Pool {
+    turns: Semaphore,
+    idle: Mutex<Vec<Connection>>,
+}
+
+impl Default for Pool {
+    fn default() -> Self {
+        Self { turns: Semaphore::new(CONNECTIONS_MAX), idle: Mutex::default() }
+    }
+}
+
+impl Leader {
+    /// Returns the first of `count` keys for messages that a session may send to more than one leader. `None` if they need none.
+    pub(crate) fn reserve_table_keys(&self, count: usize) -> Option<TableKey> {
+        // Far from the sequence numbers and from the ids of other nodes.
+        static NEXT: LazyLock<AtomicU64> =
+            LazyLock::new(|| rand::random_range(1 << 61..1_u64 << 62).into());
+        let routes = self.facts().routes.load();
+        let has_table = routes
+            .table()
+            .endpoints()
+            .iter()
+            .any(|endpoint| matches!(endpoint.kind, EndpointKind::Postgres(_)));
+        (has_table && self.state.may_move()).then(|| TableKey {
+            time: clock::now(),
+            id: NEXT.fetch_add(count as u64, Ordering::Relaxed),
+        })
+    }
+}
+
+/// Delivers events until dropped.
+pub(super) async fn run(mut log: EndpointLog, table: Table, pool: Arc<Pool>) {
+    log.open().await;
+    let (mut pause, mut batch_events) = (PAUSE_MIN, BATCH_EVENTS);
+    loop {
+        log.wait().await;
+        log.wait_for_permission().await;
+        let end = log.bounds().next_sequence;
+        match deliver(&mut log, &table, &pool, batch_events).await {
+            Ok(()) => {
+                (pause, batch_events) = (PAUSE_MIN, BATCH_EVENTS.min(2 * batch_events));
+                if log.next() >= end {
+                    tokio::time::sleep(LINGER_TIME).await;
+                }
+            }
+            Err(why) => {
+                tracing::debug!(endpoint = log.endpoint, partition = %log.partition.id(), why, "failed to deliver events");
+                log.count_failure(&why);
+                log.give_up_overdue(&why).await;
+                log.pause(pause.mul_f64(rand::random_range(0.5..1.0)), None).await;
+                // With slow triggers, only a smaller batch ends in time.
+                (pause, batch_events) = (PAUSE_MAX.min(2 * pause), batch_events.div_ceil(2));
+            }
+        }
+    }
+}
+
+/// Makes one attempt for the next events.
+async fn deliver(
+    log: &mut EndpointLog,
+    table: &Table,
+    pool: &Pool,
+    events_max: usize,
+) -> Result<(), String> {
+    // Before the read, so that only a few batches are in memory.
+    let turn = pool.turns.acquire().await;
+    log.skip_old();
+    let (partition, format) = (log.partition.id(), table.body_format());
+    let (reader, from) = (log.reader.clone(), log.next());
+    let read = run_blocking(move || {
+        let events = reader.read(from, BATCH_BYTES, events_max)?;
+        let rows = Vec::from_iter(events.iter().map(|event| Row::new(event, format)));
+        Ok((events, rows))
+    });
+    let (events, rows) = read.await.flatten().map_err(|error| error.to_string())?;
+    let mut spans =
+        ironhub_traces::deliver(partition, Destination::Endpoint(&log.endpoint), &events);
+    let mut connection = pool.idle.lock().pop();
+    let refusals =
+        insert_all(table, &mut connection, &rows).await.inspect_err(|why| spans.fail(why))?;
+    pool.idle.lock().extend(connection);
+    drop((spans, rows, turn));
+    finish(log, events, refusals).await;
+    Ok(())
+}
+
+/// Inserts all rows that the database accepts, and returns the reasons for the others by their index. It finds these by bisection.
+async fn insert_all(
+    table: &Table,
+    connection: &mut Option<Connection>,
+    rows: &[Result<Row, &str>],
+) -> Result<BTreeMap<usize, String>, String> {
+    let invalid = rows
+        .iter()
+        .enumerate()
+        .filter_map(|(index, row)| Some((index, row.as_ref().err()?.to_string())));
+    let mut refusals = BTreeMap::from_iter(invalid);
+    let mut ranges = Vec::from_iter(Some(0..rows.len()));
+    while let Some(range) = ranges.pop() {
+        let valid = Vec::from_iter(rows[range.clone()].iter().flatten());
+        if valid.is_empty() {
+            continue;
+        }
+        match table.insert(connection, &valid).await {
+            Ok(()) => {}
+            Err(failure) if !failure.is_refusal => return Err(failure.why),
+            Err(failure) if range.len() == 1 => drop(refusals.insert(range.start, failure.why)),
+            Err(_) => {
+                let middle = range.start.midpoint(range.end);
+                ranges.extend([middle..range.end, range.start..middle]);
+            }
+        }
+    }
+    Ok(refusals)
+}
+
+/// Moves the cursor behind these events, and the refused ones to the dead letters.
+async fn finish(log: &mut EndpointLog, events: Vec<Event>, mut refusals: BTreeMap<usize, String>) {
+    let Some(end) = events.last().map(|last| last.sequence + 1) else { return };
+    let (mut delivered, mut refused) = (Vec::with_capacity(events.len()), Vec::new());
+    for (index, event) in events.into_iter().enumerate() {
+        match refusals.remove(&index) {
+            Some(why) => refused.push((event, why)),
+            None => delivered.push(event),
+        }
+    }
+    log.add_receipts(&delivered, DeliveryOutcome::Delivered, "");
+    match refused.last() {
+        // A table that refuses all rows, such as one without a partition for today, must raise the alert.
+        Some((_, why)) if delivered.is_empty() => log.count_failure(why),
+        _ => log.count_delivered(delivered.len() as u64),
+    }
+    log.give_up(refused, 1).await;
+    log.advance(end);
+}

@@ -1,0 +1,277 @@
+//! The connections to a database, and the statements for its table.
+//!
+//! No statement depends on the state of a session, so a pooler such as PgBouncer may share the connection between transactions.
+
+use std::error::Error as _;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join3;
+use ironhub_domain::routing::{BodyFormat, DatabaseUrl, MASKED, Postgres, SslMode};
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use tokio_postgres::config::{self, ChannelBinding};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Config, Error, NoTls};
+use tokio_postgres_rustls::MakeRustlsConnect;
+
+use super::Row;
+use crate::outbound::{Outbound, OutboundError};
+
+/// Time for connecting and the login.
+const CONNECT_TIME: Duration = Duration::from_secs(10);
+/// Time after which a connection counts as lost. The database ends its statement earlier; see [`BEGIN`].
+const INSERT_TIME: Duration = Duration::from_secs(35);
+/// Time for ending a connection in the regular way.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
+/// The part of an error that is kept. It can quote a message.
+const ERROR_BYTES_MAX: usize = 400;
+
+/// The timeouts free the rows of a node that was cut off, for which its successor would wait. The hub deletes its own copy after
+/// the commit, so that must be durable.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
+    SET LOCAL statement_timeout = '30s'; \
+    SET LOCAL idle_in_transaction_session_timeout = '30s'; \
+    SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
+
+/// Classes of SQLSTATE that concern the connection, the server or the transaction, and never a row (PostgreSQL manual, appendix A).
+/// Triggers can raise any other code.
+const SERVER_CLASSES: [&str; 11] =
+    ["08", "25", "26", "28", "3D", "40", "53", "55", "57", "58", "HV"];
+/// Classes that usually concern the table or its privileges. But row security and some parsers also use them for a single row.
+const SCHEMA_CLASSES: [&str; 4] = ["0A", "3F", "42", "XX"];
+
+const COLUMNS: &str = "time timestamptz NOT NULL, device_id text NOT NULL, module_id text, \
+    properties jsonb NOT NULL, system_properties jsonb NOT NULL, body jsonb, body_bytes bytea, \
+    endpoint text NOT NULL, id bigint NOT NULL";
+
+/// A table can be partitioned only by columns of its key. With the time first, inserts change only the end of the index.
+const KEY: &str = "time, id, device_id, endpoint";
+
+pub(in crate::leader::delivery) struct Table {
+    /// In lower case, because a change of the spelling keeps the log of the endpoint.
+    endpoint: String,
+    settings: Postgres,
+    outbound: Outbound,
+}
+
+pub(in crate::leader::delivery) struct Connection {
+    client: Client,
+    /// Dropping it closes the socket, also if the database does not answer.
+    _open: oneshot::Sender<()>,
+}
+
+pub(in crate::leader::delivery) struct Failure {
+    pub(in crate::leader::delivery) why: String,
+    /// The database has refused a row because of its content.
+    pub(super) is_refusal: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self { why, is_refusal: false }
+    }
+}
+
+impl From<OutboundError> for Failure {
+    fn from(error: OutboundError) -> Self {
+        error.to_string().into()
+    }
+}
+
+impl Table {
+    pub(in crate::leader::delivery) fn new(
+        endpoint: &str,
+        settings: Postgres,
+        outbound: Outbound,
+    ) -> Self {
+        Self { endpoint: endpoint.to_ascii_lowercase(), settings, outbound }
+    }
+
+    pub(super) fn body_format(&self) -> BodyFormat {
+        self.settings.body_format
+    }
+
+    /// Inserts all rows or none, except those that exist. Connects and creates the table if necessary.
+    pub(in crate::leader::delivery) async fn insert(
+        &self,
+        connection: &mut Option<Connection>,
+        rows: &[&Row],
+    ) -> Result<(), Failure> {
+        let open = match connection.take().filter(|known| !known.client.is_closed()) {
+            Some(known) => known,
+            None => timeout(CONNECT_TIME, Box::pin(self.connect()))
+                .await
+                .map_err(|_| describe_silence(CONNECT_TIME))??,
+        };
+        let client = &connection.insert(open).client;
+        let work = async {
+            match self.run_insert(client, rows).await {
+                Err(error) if has_class(&error, &SCHEMA_CLASSES) => {
+                    self.check_schema(client).await.map_err(|error| self.explain(&error))?;
+                    self.run_insert(client, rows).await
+                }
+                other => other,
+            }
+            .map_err(|error| Failure {
+                why: self.explain(&error),
+                is_refusal: error.code().is_some() && !has_class(&error, &SERVER_CLASSES),
+            })
+        };
+        timeout(INSERT_TIME, work).await.map_err(|_| describe_silence(INSERT_TIME))?
+    }
+
+    async fn connect(&self) -> Result<Connection, Failure> {
+        let url = DatabaseUrl::parse(&self.settings.url).map_err(str::to_owned)?;
+        let mut config = Config::new();
+        config.user(&url.user).dbname(&url.database).application_name("ironhub").ssl_mode(
+            match url.ssl_mode {
+                SslMode::Disable => config::SslMode::Disable,
+                SslMode::Prefer => config::SslMode::Prefer,
+                SslMode::Require => config::SslMode::Require,
+            },
+        );
+        if let Some(password) = &self.settings.password {
+            config.password(password);
+        }
+        if url.requires_channel_binding {
+            config.channel_binding(ChannelBinding::Require);
+        }
+        let socket = self.outbound.connect_tcp(&url.host, url.port, CONNECT_TIME).await?;
+        // Without TLS, the machine needs no certificate authorities.
+        let connected = if url.ssl_mode == SslMode::Disable {
+            config.connect_raw(socket, NoTls).await.map(Connection::start)
+        } else {
+            let mut tls = rustls::ClientConfig::clone(self.outbound.tls_config(&url.host)?);
+            // PostgreSQL 17 refuses other protocols.
+            tls.alpn_protocols = vec![b"postgresql".to_vec()];
+            let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(
+                &mut MakeRustlsConnect::new(tls),
+                &url.host,
+            );
+            config.connect_raw(socket, tls).await.map(Connection::start)
+        };
+        connected.map_err(|error| {
+            let distrust = error
+                .source()
+                .and_then(|cause| OutboundError::find_distrust(&url.host, cause.downcast_ref()?));
+            let why = distrust.map_or_else(|| self.explain(&error), |error| error.to_string());
+            let advice = if error.to_string().contains("TLS") {
+                "; to connect without TLS, add ?sslmode=disable to the URL"
+            } else {
+                ""
+            };
+            (why + advice).into()
+        })
+    }
+
+    /// Runs an insert without rows, and creates a missing table if that is wanted.
+    async fn check_schema(&self, client: &Client) -> Result<(), Error> {
+        match self.run_insert(client, &[]).await {
+            Err(error)
+                if self.settings.create_table
+                    && error.code() == Some(&SqlState::UNDEFINED_TABLE) =>
+            {
+                self.create(client).await?;
+                self.run_insert(client, &[]).await
+            }
+            other => other,
+        }
+    }
+
+    async fn create(&self, client: &Client) -> Result<(), Error> {
+        let table = self.settings.quoted_table();
+        // IF NOT EXISTS alone fails when several nodes run it at the same time.
+        let statements = format!(
+            "{BEGIN}; SELECT pg_advisory_xact_lock(hashtext('ironhub {table}')); \
+             CREATE TABLE IF NOT EXISTS {table} ({COLUMNS}, PRIMARY KEY ({KEY})); COMMIT"
+        );
+        client.batch_execute(&statements).await
+    }
+
+    async fn run_insert(&self, client: &Client, rows: &[&Row]) -> Result<(), Error> {
+        let statement = format!(
+            "INSERT INTO {} (endpoint, time, device_id, module_id, properties, system_properties, body, body_bytes, id) \
+             SELECT $1, * FROM unnest($2, $3, $4, $5::jsonb[], $6::jsonb[], $7::jsonb[], $8, $9) ON CONFLICT ({KEY}) DO NOTHING",
+            self.settings.quoted_table()
+        );
+        let columns: [(&(dyn ToSql + Sync), Type); 9] = [
+            (&self.endpoint, Type::TEXT),
+            (&column(rows, |row| row.time), Type::TIMESTAMPTZ_ARRAY),
+            (&column(rows, |row| &row.device_id), Type::TEXT_ARRAY),
+            (&column(rows, |row| &row.module_id), Type::TEXT_ARRAY),
+            (&column(rows, |row| &row.properties), Type::TEXT_ARRAY),
+            (&column(rows, |row| &row.system_properties), Type::TEXT_ARRAY),
+            (&column(rows, |row| &row.body), Type::TEXT_ARRAY),
+            (&column(rows, |row| row.body_bytes.as_deref()), Type::BYTEA_ARRAY),
+            (&column(rows, |row| row.id), Type::INT8_ARRAY),
+        ];
+        // The client sends them in this order, in one round trip. After an error, COMMIT rolls back.
+        let (begun, inserted, committed) = join3(
+            client.batch_execute(BEGIN),
+            client.execute_typed(&statement, &columns),
+            client.batch_execute("COMMIT"),
+        )
+        .await;
+        begun.and(inserted).and(committed)
+    }
+
+    fn explain(&self, error: &Error) -> String {
+        let mut why = match (error.as_db_error(), error.source()) {
+            (Some(error), _) => format!("{} (SQLSTATE {})", error.message(), error.code().code()),
+            (None, Some(cause)) => format!("{error}: {cause}"),
+            (None, None) => error.to_string(),
+        };
+        // A password such as `postgres` would become visible as a gap in a known text.
+        if let Some(password) =
+            self.settings.password.as_ref().filter(|password| password.len() > "postgres".len())
+        {
+            why = why.replace(password, MASKED);
+        }
+        why.truncate(why.floor_char_boundary(ERROR_BYTES_MAX));
+        match error.code() {
+            Some(&SqlState::UNDEFINED_TABLE) if !self.settings.create_table => {
+                why += &format!(
+                    "; to create the table, run `ironhub endpoint update {} --create-table`",
+                    self.endpoint
+                );
+            }
+            Some(&SqlState::INVALID_COLUMN_REFERENCE) => {
+                why += &format!("; the table needs a unique index on ({KEY})")
+            }
+            _ => {}
+        }
+        why
+    }
+}
+
+impl Connection {
+    fn start(
+        (client, socket): (Client, impl Future<Output = Result<(), Error>> + Send + 'static),
+    ) -> Self {
+        let (open, closed) = oneshot::channel();
+        tokio::spawn(async move {
+            // The client gets the errors.
+            tokio::select! {
+                _ = socket => {}
+                () = closed.then(|_| sleep(CLOSE_TIME)) => {}
+            }
+        });
+        Self { client, _open: open }
+    }
+}
+
+fn column<'a, T>(rows: &[&'a Row], value: fn(&'a Row) -> T) -> Vec<T> {
+    rows.iter().copied().map(value).collect()
+}
+
+fn describe_silence(time: Duration) -> String {
+    format!("the database did not answer within {} s", time.as_secs())
+}
+
+fn has_class(error: &Error, classes: &[&str]) -> bool {
+    error.code().is_some_and(|state| classes.iter().any(|class| state.code().starts_with(class)))
+}
