@@ -87,12 +87,15 @@ def test_paused_endpoint_keeps_its_messages(hub, owner, webhook, new_person):
     viewer = new_person()
     key = hub.registry.request("GET", "/policies/registryRead").json["primaryKey"]
     viewer.sign_in(f"HostName=localhost;SharedAccessKeyName=registryRead;SharedAccessKey={key}")
-    for page, link, text in (("Routes", "hook", "2 messages wait."), ("Event logs", "events", "Connect a back end")):
+    for page, link, text, tabs in (
+        ("Routes", "hook", "2 messages wait.", ["Delivery"]),
+        ("Event logs", "events", "Connect a back end", ["Receivers", "Kafka clients"]),
+    ):
         viewer.page.get_by_role("navigation", name="Main").get_by_text(page).click()
         viewer.click(link, "link")
         viewer.sees(text, "main")
         expect(viewer.page.locator("main .actions button")).to_have_count(0)
-        expect(viewer.page.locator(".tabs a")).to_have_count(1)
+        expect(viewer.page.locator(".tabs a")).to_have_text(tabs)
 
     assert len(server.accepted) == 1
     owner.click("Resume")
