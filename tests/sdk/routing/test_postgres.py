@@ -273,8 +273,12 @@ async def test_a_table_that_refuses_all_rows_is_a_failing_endpoint(hub, database
     create(hub, database, "closed", "--create-table")
     database.run("ALTER TABLE closed ADD CONSTRAINT nothing_fits CHECK (false)")
     await send_numbers(device, [1])
-    until_error(hub, "closed", "nothing_fits")
+    until_error(hub, "closed", "refused all rows")
     assert health(hub, "closed")["healthStatus"] == "unhealthy"
+    until_dead_letters(hub, "closed", 1)
+    # An error can quote a message, so only those who may read messages see it.
+    assert "nothing_fits" in str(get(hub, "/routing/endpoints/closed/deadLetters"))
+    assert "nothing_fits" not in str(get(hub, "/status")) + hub.tail(1000)
 
 
 async def test_a_row_can_cause_an_error_code_that_usually_concerns_the_table(hub, database, device):

@@ -45,6 +45,9 @@ impl EndpointLog {
     pub(super) async fn give_up(&mut self, events: Vec<(Event, String)>, attempts: u64) {
         let Some((last, why)) = events.last() else { return };
         let (count, end) = (events.len() as u64, last.sequence + 1);
+        let is_for_table = matches!(self.kind, EndpointKind::Postgres(_));
+        // The error of a database can quote the message, which must not reach the log.
+        let why = (!is_for_table).then_some(why);
         tracing::warn!(endpoint = self.endpoint, count, why, "gave up on undeliverable events");
         let outcome =
             self.dead_letters.map_or(DeliveryOutcome::Dropped, |_| DeliveryOutcome::DeadLettered);
@@ -60,7 +63,7 @@ impl EndpointLog {
             return self.state.health.count_dropped(&self.endpoint, count);
         };
         let letters = events.into_iter().map(|(mut event, why)| {
-            if let EndpointKind::Postgres(_) = self.kind {
+            if is_for_table {
                 TableKey::of(&event).attach_to(&mut event.message);
             }
             dead_letter::mark(&mut event.message, &self.endpoint, &why, attempts, event.enqueued);

@@ -164,10 +164,14 @@ async fn finish(log: &mut EndpointLog, events: Vec<Event>, mut refusals: BTreeMa
         }
     }
     log.add_receipts(&delivered, DeliveryOutcome::Delivered, "");
-    match refused.last() {
-        // A table that refuses all rows, such as one without a partition for today, must raise the alert.
-        Some((_, why)) if delivered.is_empty() => log.count_failure(why),
-        _ => log.count_delivered(delivered.len() as u64),
+    if delivered.is_empty() {
+        // A table without a partition for today must raise the alert. The reason can quote a message, and viewers see this text.
+        log.count_failure(&format!(
+            "the database refused all rows; see `ironhub endpoint dead-letters {}`",
+            log.endpoint
+        ));
+    } else {
+        log.count_delivered(delivered.len() as u64);
     }
     log.give_up(refused, 1).await;
     log.advance(end);
