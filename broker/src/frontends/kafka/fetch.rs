@@ -22,7 +22,7 @@ use super::topics::{Topic, find_partition};
 use super::{Session, metrics};
 use crate::net::admission::Held;
 
-/// The size of a response above which the hub reads no further events, whatever the client allows.
+/// The size of a response above which the hub reads no further events, even if the client allows more.
 const RESPONSE_BYTES: usize = 1024 * 1024;
 /// The stored size of the events in one read.
 const READ_BYTES: usize = 64 * 1024;

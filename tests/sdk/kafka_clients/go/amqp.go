@@ -14,7 +14,7 @@ func runAMQP(ctx context.Context) {
 		partition := must(client.NewPartitionClient(id, options))
 		go func() {
 			for {
-				// The SDK prefetches 300 events, whatever this count is.
+				// The SDK prefetches 300 events regardless of this count.
 				event := must(partition.ReceiveEvents(context.Background(), 1, nil))[0]
 				report("read", id, event.SequenceNumber, string(event.Body))
 			}
