@@ -49,6 +49,8 @@ pub(super) struct Fetcher {
     partition_count: u32,
     /// The time before which the next fetch does not look for events.
     next_read: Instant,
+    /// The time of the last response that reached the end of the logs.
+    caught_up: Instant,
 }
 
 struct PartitionFetch {
@@ -79,7 +81,12 @@ struct Collector {
 
 impl Fetcher {
     pub(super) fn new(partition_count: u32) -> Self {
-        Self { partitions: BTreeMap::new(), partition_count, next_read: Instant::now() }
+        Self {
+            partitions: BTreeMap::new(),
+            partition_count,
+            next_read: Instant::now(),
+            caught_up: Instant::now(),
+        }
     }
 
     pub(super) async fn fetch(
@@ -229,7 +236,11 @@ impl Fetcher {
             && !collector.is_full()
             && !partitions.iter().any(|fetch| fetch.has_backlog())
         {
-            self.next_read = Instant::now() + SMALL_RESPONSE_INTERVAL;
+            // Rare events share no response, so a pause would only add a timer to each.
+            let now = Instant::now();
+            if now < std::mem::replace(&mut self.caught_up, now) + 2 * SMALL_RESPONSE_INTERVAL {
+                self.next_read = now + SMALL_RESPONSE_INTERVAL;
+            }
         }
         metrics::count_events(collector.events);
     }
