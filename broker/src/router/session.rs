@@ -245,7 +245,11 @@ impl DeviceSession {
             // The leader has moved, and the next one knows only the newer session. A node that stops may have been away
             // for long, so its wills would be outdated.
             Err(HubError::SessionFenced) if !session.table.leader.is_stopping() => {
-                session.table.leader.call(SendD2c { identity, auth, messages: vec![message] }).await
+                session
+                    .table
+                    .leader
+                    .call(SendD2c { identity, auth, messages: vec![message], table_key })
+                    .await
             }
             published => published,
         }

@@ -1,7 +1,7 @@
 //! Requests of devices over HTTPS. Each request stands alone, without a session (device-protocols.md 4).
 
 use ironhub_domain::c2d::{Delivery, LockToken, Settlement};
-use ironhub_domain::event::{AuthMethod, D2cMessage};
+use ironhub_domain::event::{AuthMethod, D2cMessage, TableKey};
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
@@ -25,6 +25,8 @@ request! {
         2 auth: AuthMethod,
         /// At least one.
         3 messages: Vec<D2cMessage>,
+        /// Set if a session has already sent these messages with this key.
+        4 table_key: Option<TableKey>,
     } -> (), Change at |request| Place::Device(&request.identity.device);
 
     /// Locks the oldest available message.

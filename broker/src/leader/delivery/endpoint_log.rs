@@ -193,17 +193,20 @@ impl EndpointLog {
     /// Waits while this node has no contact with the majority. The next leader may be delivering these events, or the endpoint
     /// may have been deleted. The task is then ended. The same follows a change of the endpoint, such as a pause.
     pub(super) async fn wait_for_permission(&self) {
+        while !self.has_permission() {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    pub(super) fn has_permission(&self) -> bool {
         let facts = self.state.facts();
-        let is_current = || {
-            facts
+        self.partition.is_led()
+            && facts.condition.lease.is_valid()
+            && facts
                 .routes
                 .load()
                 .find(&self.endpoint)
                 .is_some_and(|(endpoint, _)| endpoint.kind == self.kind)
-        };
-        while !self.partition.is_led() || !facts.condition.lease.is_valid() || !is_current() {
-            tokio::time::sleep(RETRY_PAUSE).await;
-        }
     }
 
     /// Returns events from `from` on; see [`EventReader::read`].

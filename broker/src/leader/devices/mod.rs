@@ -9,10 +9,11 @@ pub(super) mod troubles;
 use std::time::{Duration, Instant};
 
 use ironhub_api::requests::nodes::PrioritizeSessions;
+use ironhub_api::session::Batch;
 use ironhub_api::views::TwinView;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Delivery, LockToken, Settlement};
-use ironhub_domain::event::{AuthMethod, D2cMessage};
+use ironhub_domain::event::AuthMethod;
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::limits::UPLOADS_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
@@ -53,10 +54,10 @@ impl Devices<'_> {
         self,
         identity: &IdentityId,
         auth: AuthMethod,
-        messages: Vec<D2cMessage>,
+        batch: Batch,
     ) -> D2cReply {
         let device = self.leader.existing_actor(&identity.device)?;
-        device.store_d2c(identity.module.clone(), auth, messages).await
+        device.store_d2c(identity.module.clone(), auth, batch).await
     }
 
     /// Locks the oldest available message for this request.

@@ -22,6 +22,7 @@ use ironhub_api::requests::splits::*;
 use ironhub_api::requests::steps::*;
 use ironhub_api::requests::tasks::*;
 use ironhub_api::requests::twins::*;
+use ironhub_api::session::Batch;
 use ironhub_api::{Request, wire};
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
@@ -125,7 +126,7 @@ answers! { leader:
     AuthenticateClient { identity, credentials } => {
         leader.gateways().authenticate_client(&identity, &credentials).await
     };
-    SendD2c { identity, auth, messages } => leader.devices().send_d2c(&identity, auth, messages).await;
+    SendD2c { identity, auth, messages, table_key } => leader.devices().send_d2c(&identity, auth, Batch { messages, table_key }).await;
     ReceiveC2d { identity } => leader.devices().receive_c2d(&identity).await;
     SettleC2d { identity, lock, settlement } => {
         leader.devices().settle_c2d(&identity, lock, settlement).await

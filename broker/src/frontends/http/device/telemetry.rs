@@ -66,7 +66,7 @@ async fn send(call: Call<'_>) -> Result<Reply, HttpError> {
         }
         vec![message]
     };
-    match context.router.call(SendD2c { identity, auth, messages }).await {
+    match context.router.call(SendD2c { identity, auth, messages, table_key: None }).await {
         Ok(()) => Ok(no_content()),
         Err(HubError::Busy) if !context.settings.load().device_rate.is_zero() => {
             Err(HttpError::RateLimit)

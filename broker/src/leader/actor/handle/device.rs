@@ -257,23 +257,16 @@ impl DeviceHandle {
         &self,
         module: Option<ModuleId>,
         auth: AuthMethod,
-        messages: Vec<D2cMessage>,
+        batch: Batch,
     ) -> D2cReply {
         self.check_disk_share()?;
         self.wait_for_turn().await?;
-        let volume = self.check_rate(&messages, BURST_MINUTES)?;
-        let bytes = counted_bytes(&messages);
+        let volume = self.check_rate(&batch.messages, BURST_MINUTES)?;
+        let bytes = counted_bytes(&batch.messages);
         let admission = self.context().budget().admit(bytes).ok_or(HubError::Busy)?;
         self.count_accepted(bytes, volume);
         self.ask(move |actor, reply, ctx| {
-            actor.store_d2c(
-                module,
-                (auth, None),
-                &Batch { messages, table_key: None },
-                Some(admission),
-                reply,
-                ctx,
-            );
+            actor.store_d2c(module, (auth, None), &batch, Some(admission), reply, ctx);
         })
         .await
     }

@@ -10,7 +10,7 @@ use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 
 use crate::hub::test_hub::*;
 use crate::leader::tests::run_with_hub;
-use ironhub_api::session::{CloseReason, SessionStart};
+use ironhub_api::session::{Batch, CloseReason, SessionStart};
 
 #[test]
 fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
@@ -25,8 +25,15 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
             let auth = hub.log_in(identity, &key_token(identity, KEY)).await;
             assert_eq!(auth.unwrap_err(), disabled);
             let auth = client.session.info().auth;
-            let sent =
-                hub.leader.devices().send_d2c(identity, auth, vec![D2cMessage::default()]).await;
+            let sent = hub
+                .leader
+                .devices()
+                .send_d2c(
+                    identity,
+                    auth,
+                    Batch { messages: vec![D2cMessage::default()], table_key: None },
+                )
+                .await;
             assert_eq!(sent, Err(disabled.clone()));
             assert_eq!(hub.leader.devices().receive_c2d(identity).await, Err(disabled));
         }

@@ -7,7 +7,7 @@ use ironhub_domain::event::{AuthMethod, AuthScope, AuthType, D2cMessage};
 
 use crate::hub::test_hub::*;
 use crate::leader::tests::{device_named, run_with_hub};
-use ironhub_api::session::{CloseReason, SessionStart};
+use ironhub_api::session::{Batch, CloseReason, SessionStart};
 
 #[test]
 fn a_newer_session_fences_the_older_one() {
@@ -187,7 +187,13 @@ fn an_abandoned_connect_leaves_no_session() {
 fn requests_and_sessions_share_the_budget_for_unfinished_telemetry() {
     run_with_hub(async |hub| {
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
-        let send = || hub.leader.devices().send_d2c(device(), auth, vec![D2cMessage::default()]);
+        let send = || {
+            hub.leader.devices().send_d2c(
+                device(),
+                auth,
+                Batch { messages: vec![D2cMessage::default()], table_key: None },
+            )
+        };
         let context = hub.state.context(&device().device);
         let all = context.budget().admit(usize::MAX / 2).unwrap();
         assert_eq!(send().await, Err(HubError::Busy));
@@ -234,7 +240,13 @@ fn a_congested_node_lets_only_busy_devices_wait() {
         }
 
         let auth = AuthMethod { scope: AuthScope::Device, kind: AuthType::SymmetricKey };
-        let posts = (0..12).map(|_| hub.leader.devices().send_d2c(device(), auth, large()));
+        let posts = (0..12).map(|_| {
+            hub.leader.devices().send_d2c(
+                device(),
+                auth,
+                Batch { messages: large(), table_key: None },
+            )
+        });
         let results = futures_util::future::join_all(posts).await;
         assert!(results.contains(&Ok(())), "requests wait for the next round");
         assert!(results.contains(&Err(HubError::Busy)), "but not forever");

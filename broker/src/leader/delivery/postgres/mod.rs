@@ -73,7 +73,7 @@ pub(super) async fn run(mut log: EndpointLog, table: Table, pool: Arc<Pool>) {
     let (mut pause, mut batch_events) = (PAUSE_MIN, BATCH_EVENTS);
     loop {
         log.wait().await;
-        log.wait_for_permission().await;
+
         let end = log.bounds().next_sequence;
         match deliver(&mut log, &table, &pool, batch_events).await {
             Ok(()) => {
@@ -102,7 +102,13 @@ async fn deliver(
     events_max: usize,
 ) -> Result<(), String> {
     // Before the read, so that only a few batches are in memory.
-    let turn = pool.turns.acquire().await;
+    let turn = loop {
+        log.wait_for_permission().await;
+        let turn = pool.turns.acquire().await;
+        if log.has_permission() {
+            break turn;
+        }
+    };
     log.skip_old();
     let (partition, format) = (log.partition.id(), table.body_format());
     let (reader, from) = (log.reader.clone(), log.next());
@@ -123,7 +129,7 @@ async fn deliver(
     Ok(())
 }
 
-/// Inserts all rows that the database accepts, and returns the reasons for the others by their index. It finds these by bisection.
+/// Inserts all rows that the database accepts, and returns the reasons for the others by their index.
 async fn insert_all(
     table: &Table,
     connection: &mut Option<Connection>,
@@ -134,23 +140,46 @@ async fn insert_all(
         .enumerate()
         .filter_map(|(index, row)| Some((index, row.as_ref().err()?.to_string())));
     let mut refusals = BTreeMap::from_iter(invalid);
-    let mut ranges = Vec::from_iter(Some(0..rows.len()));
-    while let Some(range) = ranges.pop() {
-        let valid = Vec::from_iter(rows[range.clone()].iter().flatten());
-        if valid.is_empty() {
-            continue;
-        }
-        match table.insert(connection, &valid).await {
-            Ok(()) => {}
-            Err(failure) if !failure.is_refusal => return Err(failure.why),
-            Err(failure) if range.len() == 1 => drop(refusals.insert(range.start, failure.why)),
-            Err(_) => {
-                let middle = range.start.midpoint(range.end);
-                ranges.extend([middle..range.end, range.start..middle]);
-            }
-        }
+    let mut valid = Vec::from_iter(
+        rows.iter().enumerate().filter_map(|(index, row)| Some((index, row.as_ref().ok()?))),
+    );
+    if insert_groups(table, connection, &[&valid]).await?.is_empty() {
+        return Ok(refusals);
+    }
+    // Devices first, so that the others do not wait for the search among the rows of a faulty one.
+    valid.sort_by_key(|(_, row)| &row.device_id);
+    let devices =
+        Vec::from_iter(valid.chunk_by(|(_, one), (_, next)| one.device_id == next.device_id));
+    for (faulty, _) in insert_groups(table, connection, &devices).await? {
+        let refused = insert_groups(table, connection, &Vec::from_iter(faulty.chunks(1))).await?;
+        refusals.extend(refused.into_iter().map(|(row, why)| (row[0].0, why)));
     }
     Ok(refusals)
+}
+
+/// Rows with their index in the batch.
+type Group<'a> = &'a [(usize, &'a Row)];
+
+/// Inserts each group completely or not at all, in order. Finds the refused groups by bisection, and returns them with the reasons.
+async fn insert_groups<'a>(
+    table: &Table,
+    connection: &mut Option<Connection>,
+    groups: &[Group<'a>],
+) -> Result<Vec<(Group<'a>, String)>, String> {
+    let (mut remaining, mut refused) = (vec![groups], Vec::new());
+    while let Some(groups) = remaining.pop() {
+        let rows = Vec::from_iter(groups.iter().copied().flatten().map(|(_, row)| *row));
+        if rows.is_empty() {
+            continue;
+        }
+        match (table.insert(connection, &rows).await, groups) {
+            (Ok(()), _) => {}
+            (Err(failure), _) if !failure.is_refusal => return Err(failure.why),
+            (Err(failure), [group]) => refused.push((*group, failure.why)),
+            (Err(_), _) => remaining.extend(groups.chunks(groups.len().div_ceil(2)).rev()),
+        }
+    }
+    Ok(refused)
 }
 
 /// Moves the cursor behind these events, and the refused ones to the dead letters.
