@@ -42,7 +42,7 @@ def report_records(batches):
             report("read", record.partition, record.offset, record.value.decode())
 
 
-def run_confluent_kafka():
+def run_confluent_kafka(settings):
     from confluent_kafka import Consumer
 
     def on_assign(consumer, partitions):
@@ -68,6 +68,7 @@ def run_confluent_kafka():
             "auto.offset.reset": "earliest",
             "session.timeout.ms": 10_000,
             "on_commit": on_commit,
+            **settings,
         }
     )
     consumer.subscribe([TOPIC], on_assign=on_assign)
@@ -126,7 +127,9 @@ logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(mess
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
 match sys.argv[1]:
     case "confluent-kafka":
-        run_confluent_kafka()
+        run_confluent_kafka({})
+    case "confluent-kafka-batching":
+        run_confluent_kafka({"fetch.min.bytes": 65_536})
     case "kafka-python":
         run_kafka_python()
     case "aiokafka":
