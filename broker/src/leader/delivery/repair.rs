@@ -133,7 +133,7 @@ impl Endpoints<'_> {
             EndpointKind::Postgres(settings) => {
                 let table =
                     Table::new(&endpoint.name, settings.clone(), connectors.outbound.clone());
-                (table.insert(&mut None, &[]).await.err().map(|failure| failure.why), None)
+                (table.insert(&mut None, &[]).await.err(), None)
             }
             EndpointKind::EventLog => (None, None),
         };

@@ -140,46 +140,16 @@ async fn insert_all(
         .enumerate()
         .filter_map(|(index, row)| Some((index, row.as_ref().err()?.to_string())));
     let mut refusals = BTreeMap::from_iter(invalid);
-    let mut valid = Vec::from_iter(
-        rows.iter().enumerate().filter_map(|(index, row)| Some((index, row.as_ref().ok()?))),
-    );
-    if insert_groups(table, connection, &[&valid]).await?.is_empty() {
-        return Ok(refusals);
-    }
-    // Devices first, so that the others do not wait for the search among the rows of a faulty one.
-    valid.sort_by_key(|(_, row)| &row.device_id);
-    let devices =
-        Vec::from_iter(valid.chunk_by(|(_, one), (_, next)| one.device_id == next.device_id));
-    for (faulty, _) in insert_groups(table, connection, &devices).await? {
-        let refused = insert_groups(table, connection, &Vec::from_iter(faulty.chunks(1))).await?;
-        refusals.extend(refused.into_iter().map(|(row, why)| (row[0].0, why)));
+    let (indexes, valid): (Vec<_>, Vec<_>) = rows
+        .iter()
+        .enumerate()
+        .filter_map(|(index, row)| Some((index, row.as_ref().ok()?)))
+        .unzip();
+    if !valid.is_empty() {
+        let reasons = indexes.into_iter().zip(table.insert(connection, &valid).await?);
+        refusals.extend(reasons.filter_map(|(index, why)| Some((index, why?))));
     }
     Ok(refusals)
-}
-
-/// Rows with their index in the batch.
-type Group<'a> = &'a [(usize, &'a Row)];
-
-/// Inserts each group completely or not at all, in order. Finds the refused groups by bisection, and returns them with the reasons.
-async fn insert_groups<'a>(
-    table: &Table,
-    connection: &mut Option<Connection>,
-    groups: &[Group<'a>],
-) -> Result<Vec<(Group<'a>, String)>, String> {
-    let (mut remaining, mut refused) = (vec![groups], Vec::new());
-    while let Some(groups) = remaining.pop() {
-        let rows = Vec::from_iter(groups.iter().copied().flatten().map(|(_, row)| *row));
-        if rows.is_empty() {
-            continue;
-        }
-        match (table.insert(connection, &rows).await, groups) {
-            (Ok(()), _) => {}
-            (Err(failure), _) if !failure.is_refusal => return Err(failure.why),
-            (Err(failure), [group]) => refused.push((*group, failure.why)),
-            (Err(_), _) => remaining.extend(groups.chunks(groups.len().div_ceil(2)).rev()),
-        }
-    }
-    Ok(refused)
 }
 
 /// Moves the cursor behind these events, and the refused ones to the dead letters.

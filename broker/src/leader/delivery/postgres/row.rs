@@ -26,7 +26,7 @@ pub(in crate::leader::delivery) struct Row {
 }
 
 impl Row {
-    /// Refuses what no table can store. Each refusal by the database costs several transactions, and any device could cause these.
+    /// Refuses what no table can store. A refusal by the database makes its whole batch slower, and any device could cause these.
     pub(super) fn new(event: &Event, format: BodyFormat) -> Result<Self, &'static str> {
         let TableKey { time, id } = TableKey::of(event);
         let properties =

@@ -41,13 +41,13 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
 /// Triggers can raise any other code.
 const SERVER_CLASSES: [&str; 11] =
     ["08", "25", "26", "28", "3D", "40", "53", "55", "57", "58", "HV"];
-/// Classes that usually concern the table or its privileges. But row security and some parsers also use them for a single row.
-const SCHEMA_CLASSES: [&str; 4] = ["0A", "3F", "42", "XX"];
 
 const COLUMNS: &str = "time timestamptz NOT NULL, device_id text NOT NULL, module_id text, \
     properties jsonb NOT NULL, system_properties jsonb NOT NULL, body jsonb, body_bytes bytea, \
     endpoint text NOT NULL, id bigint NOT NULL";
 
+const INSERTED: &str =
+    "endpoint, time, device_id, module_id, properties, system_properties, body, body_bytes, id";
 /// A table can be partitioned only by columns of its key. With the time first, inserts change only the end of the index.
 const KEY: &str = "time, id, device_id, endpoint";
 
@@ -64,23 +64,8 @@ pub(in crate::leader::delivery) struct Connection {
     _open: oneshot::Sender<()>,
 }
 
-pub(in crate::leader::delivery) struct Failure {
-    pub(in crate::leader::delivery) why: String,
-    /// The database has refused a row because of its content.
-    pub(super) is_refusal: bool,
-}
-
-impl From<String> for Failure {
-    fn from(why: String) -> Self {
-        Self { why, is_refusal: false }
-    }
-}
-
-impl From<OutboundError> for Failure {
-    fn from(error: OutboundError) -> Self {
-        error.to_string().into()
-    }
-}
+/// For each row, the reason for which the database has refused it. Empty if it has accepted all.
+type Refusals = Vec<Option<String>>;
 
 impl Table {
     pub(in crate::leader::delivery) fn new(
@@ -95,12 +80,12 @@ impl Table {
         self.settings.body_format
     }
 
-    /// Inserts all rows or none, except those that exist. Connects and creates the table if necessary.
+    /// Inserts the rows that the database accepts, except those that exist. Connects and creates the table if necessary.
     pub(in crate::leader::delivery) async fn insert(
         &self,
         connection: &mut Option<Connection>,
         rows: &[&Row],
-    ) -> Result<(), Failure> {
+    ) -> Result<Refusals, String> {
         let open = match connection.take().filter(|known| !known.client.is_closed()) {
             Some(known) => known,
             None => timeout(CONNECT_TIME, Box::pin(self.connect()))
@@ -110,21 +95,20 @@ impl Table {
         let client = &connection.insert(open).client;
         let work = async {
             match self.run_insert(client, rows).await {
-                Err(error) if has_class(&error, &SCHEMA_CLASSES) => {
-                    self.check_schema(client).await.map_err(|error| self.explain(&error))?;
-                    self.run_insert(client, rows).await
+                Err(error) if error.code().is_some() && !has_class(&error, &SERVER_CLASSES) => {
+                    self.check_schema(client).await?;
+                    self.insert_each(client, rows).await
                 }
-                other => other,
+                other => other.map(|()| Refusals::new()),
             }
-            .map_err(|error| Failure {
-                why: self.explain(&error),
-                is_refusal: error.code().is_some() && !has_class(&error, &SERVER_CLASSES),
-            })
         };
-        timeout(INSERT_TIME, work).await.map_err(|_| describe_silence(INSERT_TIME))?
+        timeout(INSERT_TIME, work)
+            .await
+            .map_err(|_| describe_silence(INSERT_TIME))?
+            .map_err(|error| self.explain(&error))
     }
 
-    async fn connect(&self) -> Result<Connection, Failure> {
+    async fn connect(&self) -> Result<Connection, String> {
         let url = DatabaseUrl::parse(&self.settings.url).map_err(str::to_owned)?;
         let mut config = Config::new();
         config.user(&url.user).dbname(&url.database).application_name("ironhub").ssl_mode(
@@ -140,12 +124,18 @@ impl Table {
         if url.requires_channel_binding {
             config.channel_binding(ChannelBinding::Require);
         }
-        let socket = self.outbound.connect_tcp(&url.host, url.port, CONNECT_TIME).await?;
+        let socket = self
+            .outbound
+            .connect_tcp(&url.host, url.port, CONNECT_TIME)
+            .await
+            .map_err(|error| error.to_string())?;
         // Without TLS, the machine needs no certificate authorities.
         let connected = if url.ssl_mode == SslMode::Disable {
             config.connect_raw(socket, NoTls).await.map(Connection::start)
         } else {
-            let mut tls = rustls::ClientConfig::clone(self.outbound.tls_config(&url.host)?);
+            let mut tls = rustls::ClientConfig::clone(
+                self.outbound.tls_config(&url.host).map_err(|error| error.to_string())?,
+            );
             // PostgreSQL 17 refuses other protocols.
             tls.alpn_protocols = vec![b"postgresql".to_vec()];
             let Ok(tls) = MakeTlsConnect::<TcpStream>::make_tls_connect(
@@ -164,7 +154,7 @@ impl Table {
             } else {
                 ""
             };
-            (why + advice).into()
+            why + advice
         })
     }
 
@@ -194,7 +184,7 @@ impl Table {
 
     async fn run_insert(&self, client: &Client, rows: &[&Row]) -> Result<(), Error> {
         let statement = format!(
-            "INSERT INTO {} (endpoint, time, device_id, module_id, properties, system_properties, body, body_bytes, id) \
+            "INSERT INTO {} ({INSERTED}) \
              SELECT $1, * FROM unnest($2, $3, $4, $5::jsonb[], $6::jsonb[], $7::jsonb[], $8, $9) ON CONFLICT ({KEY}) DO NOTHING",
             self.settings.quoted_table()
         );
@@ -219,12 +209,63 @@ impl Table {
         begun.and(inserted).and(committed)
     }
 
-    fn explain(&self, error: &Error) -> String {
-        let mut why = match (error.as_db_error(), error.source()) {
-            (Some(error), _) => format!("{} (SQLSTATE {})", error.message(), error.code().code()),
-            (None, Some(cause)) => format!("{error}: {cause}"),
-            (None, None) => error.to_string(),
-        };
+    /// Tries each row in a subtransaction. The loop runs in the database, because a round trip for each refused row would let one faulty
+    /// device hold up all others. The texts are sent as bytes, so that a character that the database cannot encode concerns only its row.
+    async fn insert_each(&self, client: &Client, rows: &[&Row]) -> Result<Refusals, Error> {
+        let table = self.settings.quoted_table();
+        let declare = format!(
+            "DECLARE ironhub CURSOR FOR SELECT * FROM (SELECT $1, * FROM unnest($2, $3, $4, $5, $6, $7, $8, $9)) AS batch ({INSERTED})"
+        );
+        let columns: [(&(dyn ToSql + Sync), Type); 9] = [
+            (&self.endpoint, Type::TEXT),
+            (&column(rows, |row| row.time), Type::TIMESTAMPTZ_ARRAY),
+            (&column(rows, |row| &row.device_id), Type::TEXT_ARRAY),
+            (&column(rows, |row| &row.module_id), Type::TEXT_ARRAY),
+            (&column(rows, |row| row.properties.as_bytes()), Type::BYTEA_ARRAY),
+            (&column(rows, |row| row.system_properties.as_bytes()), Type::BYTEA_ARRAY),
+            (&column(rows, |row| row.body.as_ref().map(String::as_bytes)), Type::BYTEA_ARRAY),
+            (&column(rows, |row| row.body_bytes.as_deref()), Type::BYTEA_ARRAY),
+            (&column(rows, |row| row.id), Type::INT8_ARRAY),
+        ];
+        // The first insert has no rows. It fails for faults of the table, and locks it against changes.
+        let program = format!(
+            "DO $$ DECLARE ironhub_rows refcursor := 'ironhub'; ironhub_row record; ironhub_reasons text[] := '{{}}'; BEGIN
+                SET CONSTRAINTS ALL IMMEDIATE;
+                INSERT INTO {table} ({INSERTED}) SELECT NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL WHERE false ON CONFLICT ({KEY}) DO NOTHING;
+                LOOP
+                    FETCH ironhub_rows INTO ironhub_row;
+                    EXIT WHEN NOT FOUND;
+                    BEGIN
+                        INSERT INTO {table} ({INSERTED}) VALUES (
+                            ironhub_row.endpoint, ironhub_row.time, ironhub_row.device_id, ironhub_row.module_id,
+                            convert_from(ironhub_row.properties, 'UTF8')::jsonb, convert_from(ironhub_row.system_properties, 'UTF8')::jsonb,
+                            convert_from(ironhub_row.body, 'UTF8')::jsonb, ironhub_row.body_bytes, ironhub_row.id
+                        ) ON CONFLICT ({KEY}) DO NOTHING;
+                        ironhub_reasons := array_append(ironhub_reasons, NULL);
+                    EXCEPTION WHEN OTHERS OR assert_failure THEN
+                        IF left(SQLSTATE, 2) IN ('{}') THEN RAISE; END IF;
+                        ironhub_reasons := array_append(ironhub_reasons, format('%s (SQLSTATE %s)', left(SQLERRM, 4096), SQLSTATE));
+                    END;
+                END LOOP;
+                PERFORM set_config('ironhub.reasons', ironhub_reasons::text, true);
+            END $$",
+            SERVER_CLASSES.join("', '")
+        );
+        // After an error, the caller closes the connection.
+        client.batch_execute(BEGIN).await?;
+        client.execute_typed(&declare, &columns).await?;
+        client.batch_execute(&program).await?;
+        let reasons = client
+            .query_typed("SELECT unnest(current_setting('ironhub.reasons')::text[])", &[])
+            .await?;
+        client.batch_execute("COMMIT").await?;
+        reasons
+            .iter()
+            .map(|row| Ok(row.try_get::<_, Option<String>>(0)?.map(|why| self.censor(why))))
+            .collect()
+    }
+
+    fn censor(&self, mut why: String) -> String {
         // A password such as `postgres` would become visible as a gap in a known text.
         if let Some(password) =
             self.settings.password.as_ref().filter(|password| password.len() > "postgres".len())
@@ -232,6 +273,15 @@ impl Table {
             why = why.replace(password, MASKED);
         }
         why.truncate(why.floor_char_boundary(ERROR_BYTES_MAX));
+        why
+    }
+
+    fn explain(&self, error: &Error) -> String {
+        let mut why = self.censor(match (error.as_db_error(), error.source()) {
+            (Some(error), _) => format!("{} (SQLSTATE {})", error.message(), error.code().code()),
+            (None, Some(cause)) => format!("{error}: {cause}"),
+            (None, None) => error.to_string(),
+        });
         match error.code() {
             Some(&SqlState::UNDEFINED_TABLE) if !self.settings.create_table => {
                 why += &format!(
