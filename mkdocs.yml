@@ -44,6 +44,7 @@ nav:
       - guides/telegraf.md
       - guides/grafana.md
       - guides/node-red.md
+      - guides/mqtt-broker.md
       - guides/ci.md
       - guides/firmware.md
       - guides/migration.md
@@ -52,6 +53,7 @@ nav:
       - features/fleet.md
       - features/event-logs.md
       - features/kafka.md
+      - features/topics.md
       - features/routing.md
       - features/postgres.md
       - features/queries.md
@@ -100,6 +102,8 @@ nav:
           - operations/runbooks/no-leader.md
           - operations/runbooks/no-spare-room.md
           - operations/runbooks/too-few-partitions.md
+          - operations/runbooks/topic-messages-dropped.md
+          - operations/runbooks/topics-stalled.md
           - operations/runbooks/doubling-slow.md
           - operations/runbooks/upgrade-not-finalized.md
           - operations/runbooks/node-down.md
@@ -119,6 +123,7 @@ nav:
       - reference/metrics.md
       - reference/limits.md
       - reference/compatibility.md
+      - reference/mqtt-conformance.md
       - reference/known-issues.md
       - reference/measurements.md
       - reference/device-protocols.md

@@ -34,6 +34,7 @@ pub(crate) mod hub;
 pub mod leader;
 pub(crate) mod links;
 pub mod metrics;
+mod mqtt_properties;
 pub mod node;
 pub mod partition;
 pub mod router;

@@ -24,5 +24,8 @@ services:
     environment:
       IRONHUB_HOSTNAME: ${HUB_HOSTNAME:-localhost}
       IRONHUB_TLS_NAMES: hub.test
+      # MQTT without TLS for other services of this project. For a network that you trust, also add "1883:1883" to the ports.
+      # Anybody on the network path can read and change its passwords, tokens and messages.
+      #IRONHUB_MQTT_LISTEN: 0.0.0.0:1883
 volumes:
   data:

@@ -24,6 +24,9 @@ x-settings: &settings
   IRONHUB_JOIN_TOKEN_FILE: /run/secrets/join-token
   # The load balancer checks the health of the nodes.
   IRONHUB_ADMIN_LISTEN: 0.0.0.0:9600
+  # MQTT without TLS; also enable it in haproxy.cfg. For a network that you trust, add "1883:1883" to the ports below.
+  # Anybody on the network path can read and change its passwords, tokens and messages.
+  #IRONHUB_MQTT_LISTEN: 0.0.0.0:1883
 
 services:
   hub-1:

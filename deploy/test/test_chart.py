@@ -294,6 +294,24 @@ def test_the_service_has_the_port_that_kafka_clients_are_told(values, port):
     assert {"port": "kafka"} in only(objects, "NetworkPolicy")["spec"]["ingress"][0]["ports"]
 
 
+def test_mqtt_without_tls_is_closed_by_default():
+    objects = [o for o in render() if o["kind"] != "Secret"]
+    assert not re.search(r"\b1883\b|port: mqtt\b", yaml.safe_dump_all(objects))
+
+
+@pytest.mark.parametrize("sources", ["plainMqtt.clients", "networkPolicy.clients"])
+def test_mqtt_without_tls_is_not_part_of_the_public_service(sources):
+    objects = render("--set", f"plainMqtt.enabled=true,service.type=LoadBalancer,{sources}[0].ipBlock.cidr=10.0.0.0/8")
+    node = only(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+    assert {"name": "IRONHUB_MQTT_LISTEN", "value": "0.0.0.0:1883"} in node["env"]
+    assert {"name": "mqtt", "containerPort": 1883} in node["ports"]
+    port = {"name": "mqtt", "port": 1883, "targetPort": "mqtt"}
+    services = [o for o in objects if o["kind"] == "Service" and port in o["spec"]["ports"]]
+    assert [(o["metadata"]["name"], o["spec"]["type"]) for o in services] == [("hub-mqtt", "ClusterIP")]
+    [rule] = [it for it in only(objects, "NetworkPolicy")["spec"]["ingress"] if {"port": "mqtt"} in it["ports"]]
+    assert rule["from"] == [{"ipBlock": {"cidr": "10.0.0.0/8"}}]
+
+
 def test_names_need_no_cluster_domain():
     assert "cluster.local" not in yaml.safe_dump_all(render("--set", "replicas=3"))
 

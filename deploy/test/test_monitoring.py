@@ -55,7 +55,9 @@ def defined():
     """Names of the metrics in the source code, where they contain dots."""
     files = [file for folder in ("broker", "cluster") for file in (ROOT / folder).glob("**/src/**/*.rs")]
     names = {
-        name for file in files for name in re.findall(r'"((?:ironhub|process)(?:\.[a-z0-9_]+){2,})";', file.read_text())
+        name
+        for file in files
+        for name in re.findall(r'"((?:ironhub|process)(?:\.[a-z0-9_]+){2,})"[;,]', file.read_text())
     }
     return {name.replace(".", "_") for name in names}
 
@@ -270,6 +272,15 @@ FIRING = [
         ],
     ),
     ("IronhubMessagesDropped", [('ironhub_routing_dropped_total{endpoint="a"}', "0+6x60", "0x60")]),
+    (
+        "IronhubTopicMessagesDropped",
+        [
+            ('ironhub_topics_dropped_total{reason="queue_full"}', "0+6x60", "5x60"),
+            ('ironhub_topics_dropped_total{reason="offline"}', "0x60", "0+6x60"),
+        ],
+    ),
+    ("IronhubTopicMessagesDropped", [('ironhub_topics_dropped_total{reason="partition_full"}', "0+6x60", "0x60")]),
+    ("IronhubTopicsStalled", [("ironhub_topics_stalled_partitions", "1x60", "0x28 1x2 0x30")]),
     (
         "IronhubProvisioningFailing",
         [

@@ -46,6 +46,7 @@ Examples:
   ironhub-loadtest run fleet.toml --data-dir /var/lib/ironhub --create --pid $(pgrep -x ironhub)
   ironhub-loadtest compare mosquitto --data-dir /var/lib/ironhub --create --pid $(pgrep -x ironhub)
   ironhub-loadtest d2c --data-dir /var/lib/ironhub --create --pid $(pgrep -x ironhub)
+  ironhub-loadtest topics --data-dir /var/lib/ironhub --create --subscribers 100 --pid $(pgrep -x ironhub)
   ironhub-loadtest connect --tls --data-dir /var/lib/ironhub --create --connections 10000 --pid $(pgrep -x ironhub)
   ironhub-loadtest registry --data-dir /var/lib/ironhub --devices 1000000 --pid $(pgrep -x ironhub)
   ironhub-loadtest disk --dir /var/lib/ironhub
@@ -68,6 +69,7 @@ enum Scenario {
     Report(scenario::render::ReportArgs),
     Agent(Box<scenario::agent::AgentArgs>),
     D2c(Box<scenario::d2c::D2cArgs>),
+    Topics(Box<scenario::topics::TopicsArgs>),
     Gateway(Box<scenario::gateway::GatewayArgs>),
     Connect(Box<scenario::connect::ConnectArgs>),
     Disk(scenario::disk::DiskArgs),
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
                     Scenario::Report(args) => scenario::render::run(args),
                     Scenario::Agent(args) => scenario::agent::run(*args).await,
                     Scenario::D2c(args) => scenario::d2c::run(*args).await,
+                    Scenario::Topics(args) => scenario::topics::run(*args).await,
                     Scenario::Gateway(args) => scenario::gateway::run(*args).await,
                     Scenario::Connect(args) => scenario::connect::run(*args).await,
                     Scenario::Disk(args) => scenario::disk::run(args).await,

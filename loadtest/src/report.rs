@@ -149,7 +149,7 @@ impl ProcessReport {
         }
     }
 
-    fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let per_million = match self.cpu_seconds_per_million {
             Some(value) => format!(", {value:.2} CPU-seconds per million messages"),
             None => String::new(),

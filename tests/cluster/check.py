@@ -23,6 +23,7 @@ from check_sessions import (
     measure_waits,
 )
 from check_storage import SHOWN, check_checkpoints, check_files, check_leases
+from check_topics import check_topics
 from history import OK, REFUSED, RESTORE_JUMP_MIN, UNKNOWN, read
 from load_leases import read_checkpoint
 from waiting import until
@@ -234,6 +235,7 @@ def check_all(cluster, faults):
         "files": check_files(requests),
         "checkpoints": check_checkpoints(requests),
         "leases": check_leases(requests),
+        "topics": check_topics(sessions, requests),
     }.items():
         problems += found
         details[name] = detail

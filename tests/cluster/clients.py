@@ -12,10 +12,11 @@ from pathlib import Path
 from history import last_time
 from launch import HERE, SDK
 from routing import route
+from topic_client import ACCOUNT, PASSWORD
 
 # The devices of each program by name. Those with `_send_` in their name send telemetry. With a scale of 1 there are 1,308
 # devices. The fleet connects directly to the nodes, and all others through the load balancer.
-FLEET = "load_fleet.py"
+FLEET, TOPICS = "load_fleet.py", "load_topics.py"
 DEVICES = {
     FLEET: {"fleet_idle_": 952, "fleet_busy_": 36, "fleet_roaming_": 12},
     "load_plain.py": {"mqtt_send_": 40, "amqp_send_": 25, "amqp-ws_send_": 15, "http_send_": 30},
@@ -39,6 +40,10 @@ DISCONNECTS = route(
     "events",
     condition="opType = 'deviceDisconnected' AND STARTS_WITH(deviceId, 'fleet_')",
 )
+TOPIC_ACCESS = {
+    f"/accounts/{ACCOUNT}": {"password": PASSWORD},
+    "/topics/rules": {"rules": [{"who": "accounts", "allow": ["publish", "subscribe"], "topics": ["campaign/#"]}]},
+}
 
 
 class Clients:
@@ -82,41 +87,56 @@ class Clients:
 
     def start(self):
         self.register()
-        environment = {**os.environ, "IRONHUB_TEST_LIMIT": "15", "NODE_EXTRA_CA_CERTS": self.cluster.ca}
         for program, names in self.names.items():
-            command = [f"{os.environ['IRONHUB_SDK']}/node/node"] if program.endswith(".mjs") else [sys.executable]
-            settings = {
-                "directory": str(self.directory),
-                "devices": names,
-                "run": self.run,
-                "base": self.base,
-                "addresses": [machine.address for machine in self.cluster.all[: self.cluster.count]],
-                "largest_file": self.largest_file,
-                "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl"),
-            }
-            with open(self.directory / f"{program}.log", "ab") as log:
-                self.processes[program] = subprocess.Popen(
-                    [*command, str(HERE / program), json.dumps(settings)],
-                    stdin=subprocess.PIPE,
-                    stderr=log,
-                    stdout=subprocess.PIPE if program == FLEET else log,
-                    bufsize=0,
-                    env=environment,
-                    cwd=SDK,
-                )
+            self.start_program(program, names)
         # Each fault ends with a roll call of the fleet. On a busy machine, its one thread would otherwise double the campaign's time.
         with contextlib.suppress(PermissionError):
             os.setpriority(os.PRIO_PROCESS, self.processes[FLEET].pid, -12)
 
+    def start_topics(self):
+        # Later runs must find the account and the rules of the first.
+        if not any(self.histories.glob("*-load_topics.jsonl")):
+            for path, body in TOPIC_ACCESS.items():
+                answer = self.cluster.registry.request("PUT", path, body)
+                assert answer.status < 300, answer
+        self.start_program(TOPICS, [])
+
+    def start_program(self, program, names):
+        command = [f"{os.environ['IRONHUB_SDK']}/node/node"] if program.endswith(".mjs") else [sys.executable]
+        settings = {
+            "directory": str(self.directory),
+            "devices": names,
+            "run": self.run,
+            "base": self.base,
+            "addresses": [machine.address for machine in self.cluster.all[: self.cluster.count]],
+            "largest_file": self.largest_file,
+            "history": str(self.histories / f"{self.run:03}-{Path(program).stem}.jsonl"),
+        }
+        with open(self.directory / f"{program}.log", "ab") as log:
+            self.processes[program] = subprocess.Popen(
+                [*command, str(HERE / program), json.dumps(settings)],
+                stdin=subprocess.PIPE,
+                stderr=log,
+                stdout=subprocess.PIPE if program in (FLEET, TOPICS) else log,
+                bufsize=0,
+                env={**os.environ, "IRONHUB_TEST_LIMIT": "15", "NODE_EXTRA_CA_CERTS": self.cluster.ca},
+                cwd=SDK,
+            )
+
     def until_served(self, after):
-        """Waits until each device of the fleet is connected, has read its twin, and has received all that was sent to it."""
+        """Waits until each device of the fleet is connected, has read its twin, and has received all that was sent to it, and
+        until new messages on free topics have arrived."""
         self.check()
-        fleet = self.processes[FLEET]
-        fleet.stdin.write(b"\n")
-        answer = fleet.stdout.readline()
-        assert answer, f"{FLEET} ended; see {self.directory / FLEET}.log"
-        missing = json.loads(answer)
-        assert not missing, f"the hub does not serve {len(missing)} devices after: {after}\n{', '.join(missing[:20])}"
+        called = {program: process for program, process in self.processes.items() if process.stdout}
+        for process in called.values():
+            process.stdin.write(b"\n")
+        answers = {program: process.stdout.readline() for program, process in called.items()}
+        for program, answer in answers.items():
+            assert answer, f"{program} ended; see {self.directory / program}.log"
+            missing = json.loads(answer)
+            assert not missing, (
+                f"the hub does not serve {len(missing)} clients after: {after}\n{', '.join(missing[:20])}"
+            )
 
     def check(self):
         """Fails if a program of the load has ended."""

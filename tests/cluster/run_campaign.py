@@ -37,6 +37,7 @@ class Campaign:
         self.largest_file = largest_file
         self.balanced = balanced
         self.clients = None
+        self.has_topics = True
         self.interrupted = False
 
     def save(self):
@@ -78,6 +79,8 @@ class Campaign:
     def start_clients(self):
         self.clients = Clients(self.cluster, self.state["runs"], self.scale, self.largest_file)
         self.clients.start()
+        if self.has_topics:
+            self.clients.start_topics()
         self.clients.until_served("the start")
 
     def stop_clients(self):
@@ -215,6 +218,7 @@ def summary(report):
         f"{kind}: devices on working nodes waited {times['median']} s for an acknowledgement, at most {times['maximum']} s"
         for kind, times in report["waits"].items()
     ]
+    lines += ["checked on free topics: " + ", ".join(f"{count} {kind}" for kind, count in report["topics"].items())]
     shares, connections = report["shares"], report["connections"]
     lines += [
         f"node {number}: {leaders:.0%} of the leaders and {connected:.0%} of the connections on average, {last} leaders at the end"

@@ -1,11 +1,15 @@
 """The course of `tests/cluster/upgrade`."""
 
+import asyncio
 import os
 import re
 import subprocess
 
+from clients import TOPIC_ACCESS
 from faults import FAULTS, NODE, Fault
 from run_campaign import Campaign, show
+from streams import abort
+from topic_client import ACCOUNT, PASSWORD, V5, V311, Nodes
 
 
 def read_version(program):
@@ -20,7 +24,9 @@ class Upgrade(Campaign):
         for machine in cluster.machines:
             machine.program = old
         first, *others = cluster.machines
+        self.has_topics = read_version(old) != "0.1"
         with cluster:
+            self.device = cluster.device("mqtt5")
             self.start_clients()
             self.replace(others, new)
             refusal = cluster.command("cluster", "finalize", check=False)
@@ -37,6 +43,11 @@ class Upgrade(Campaign):
             self.replace(cluster.machines, old)
             self.replace(cluster.machines, new)
             show(cluster.command("cluster", "finalize").stderr.strip())
+            if not self.has_topics:
+                self.clients.start_topics()
+                self.clients.until_served("the upgrade")
+            for machine in cluster.machines:
+                assert self.log_in(machine, V5, self.device.user, self.device.token()) == 0
             self.check_backup(old, is_usable=False)
             self.inject(Fault("late-rollback", "", lambda _, one, __: refuse(one, old), (0,), NODE))
             assert cluster.status()["version"] == read_version(new)
@@ -52,6 +63,36 @@ class Upgrade(Campaign):
 
         for machine in machines:
             self.inject(Fault("replacement", "", restart, (0,), NODE), choose=lambda *_, one=machine: one)
+            if not self.has_topics:
+                for one in self.cluster.machines:
+                    self.check_refusals(one)
+
+    def check_refusals(self, machine):
+        """A hub that works as version 0.1 refuses accounts, rules and MQTT 5. A new program names the fix."""
+        is_new = read_version(machine.program) != "0.1"
+        registry = self.cluster.registry
+        registry.address, registry.context.check_hostname = machine.address, False
+        for path, body in TOPIC_ACCESS.items():
+            answer = registry.request("PUT", path, body)
+            assert answer.status == (400 if is_new else 404), answer
+            assert not is_new or "ironhub cluster finalize" in answer.text, answer
+        # "Unsupported protocol version" and "not authorized".
+        codes = [
+            self.log_in(machine, V5, self.device.user, self.device.token()),
+            self.log_in(machine, V311, ACCOUNT, PASSWORD),
+        ]
+        assert codes == [0x84, 5], f"node {machine.number} answers CONNECT with {codes}"
+
+    def log_in(self, machine, level, user, password):
+        """Returns the code of the CONNACK."""
+
+        async def connect():
+            connection = await Nodes(self.cluster, [machine.address]).open(1, level)
+            code = await connection.log_in(self.device.id, user, password)
+            abort(connection.writer)
+            return code
+
+        return asyncio.run(connect())
 
     def check_backup(self, old, is_usable):
         file = self.cluster.directory / f"after-{len(self.state['faults'])}.backup"

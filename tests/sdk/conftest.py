@@ -17,7 +17,14 @@ from webhook import Webhook
 
 pytest_plugins = ["matrix", "shared_run"]
 # These tests have commands of their own, because they take long or need further clients.
-collect_ignore = ["documents/kafka", "provisioning/separate", "releases", "routing/separate", "storage/clients"]
+collect_ignore = [
+    "documents/kafka",
+    "provisioning/separate",
+    "releases",
+    "routing/separate",
+    "storage/clients",
+    "topics/applications",
+]
 
 names = itertools.count(1)
 

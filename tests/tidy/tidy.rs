@@ -37,6 +37,8 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("broker/src/frontends/", BEHIND_ROUTER),
     ("broker/src/tasks/", BEHIND_ROUTER),
     ("broker/src/router/", STORE),
+    // Both the frontends and the leader use this module.
+    ("broker/src/mqtt_properties.rs", &["crate"]),
     // The parts of the device actor know neither the actor nor its library.
     ("broker/src/leader/actor/c2d/", ABOVE_PARTS),
     ("broker/src/leader/actor/identities.rs", ABOVE_PARTS),

@@ -6,9 +6,12 @@ use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::blob::{BlobAction, BlobChange};
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{
     Command, EnqueueC2d, IdentityPut, JobCommand, PatchReported, PutWithTwin, UpdateTwin,
 };
+use ironhub_domain::time::RunningMs;
+use ironhub_domain::topics::{Retained, RouteChange, Serial};
 
 use crate::wire::{BUFFER_BYTES, Choice, Inline, Packed, Payload, Required};
 
@@ -18,6 +21,8 @@ pub const APPEND_EVENTS: u8 = 0x01;
 pub const BUNDLE: u8 = 0x03;
 /// The kinds of the variants of [`SplitStep`].
 pub const SPLIT_STEPS: RangeInclusive<u8> = 0x70..=0x73;
+/// The kinds of the variants of [`TopicCommand`].
+pub const TOPIC_COMMANDS: RangeInclusive<u8> = 0x78..=0x7b;
 const BLOB: u8 = 0x60;
 /// A [`Command::Blob`] that deletes a blob, its uncommitted blocks, or a container.
 const DELETE_BLOB: u8 = 0x61;
@@ -130,6 +135,52 @@ pub struct RecordCopy {
     pub rows: Vec<(Bytes, Bytes)>,
 }
 message!(RecordCopy { 1 term, 2 range, 3 rows });
+
+/// A change of the state of free topics. It is not a [`Command`], because it changes no fact and no device. Since version 0.2.
+#[derive(Clone, Debug)]
+pub enum TopicCommand {
+    /// In a device partition: the commit of its shard. The values are encoded records, and `None` deletes one.
+    Write {
+        /// Of the type `TopicRow`.
+        rows: Vec<(Serial, Option<Bytes>)>,
+        /// Of the type `TopicMessage`.
+        bodies: Vec<(Serial, Option<Bytes>)>,
+    },
+    /// In the system partition, like all that follow.
+    ChangeRoutes(RouteChange),
+    /// Stores retained messages. One without a payload deletes its topic.
+    Retain {
+        /// The partition of the publishers.
+        source: PartitionId,
+        /// With the serials of their envelopes, so that a repeated one replaces nothing.
+        messages: Vec<(Serial, Retained)>,
+    },
+    /// Deletes retained messages.
+    DeleteRetained {
+        /// Their topics.
+        topics: Vec<String>,
+        /// Only those that have expired at this time.
+        expired_at: Option<RunningMs>,
+    },
+}
+
+choice!(TopicCommand {
+    0x78 Write { 1 rows, 2 bodies }, 0x79 ChangeRoutes(..change), 0x7a Retain { 1 source, 2 messages },
+    0x7b DeleteRetained { 1 topics, 2 expired_at }
+});
+
+impl TopicCommand {
+    /// Encodes the command for the replicated log.
+    pub fn encode(&self) -> Bytes {
+        encode_variant(self.variant(), self)
+    }
+
+    /// `command` is a part of `buffer`. Returns `None` if it is damaged, or of another kind.
+    pub fn decode(buffer: &Bytes, command: &[u8]) -> Option<Self> {
+        let (&kind, content) = command.split_first()?;
+        Self::read_variant(kind.into(), Payload::within(buffer, content))?.ok()
+    }
+}
 
 /// Whether an encoded command deletes data, or permits a later command to do so, such as the cursor of delivered events.
 pub fn frees_space(command: &[u8]) -> bool {

@@ -20,6 +20,7 @@ pub mod views;
 pub mod wire;
 
 use ironhub_domain::ids::{DeviceId, NodeId, PartitionId};
+use ironhub_domain::partition::KeyHash;
 
 /// A request to the hub.
 pub trait Request: wire::Value + Clone + Send + Sync + 'static {
@@ -54,6 +55,8 @@ pub enum Effect {
 pub enum Place<'a> {
     /// The leader of the partition to which the device belongs.
     Device(&'a DeviceId),
+    /// The same for any other key.
+    Key(KeyHash),
     /// The leader of this device partition.
     Partition(PartitionId),
     /// The leader of the system partition.

@@ -11,6 +11,7 @@ use ironhub_domain::job::JobStatistics;
 use ironhub_domain::notice::Notice;
 use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Stream};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::topics::{Retained, RetainedUsage, RouteState, Serial, TopicMessage, TopicRow};
 use ironhub_domain::twin::Twin;
 use ironhub_domain::upload::UploadTicket;
 
@@ -101,6 +102,12 @@ records! {
     "uncommitted block": StagedBlock as Inline,
     "file": FileRecord as Inline,
     "state of splits": SplitState as Inline,
+    "row of free topics": TopicRow as Inline,
+    "queued message": TopicMessage as Inline,
+    "state of routes": RouteState as Inline,
+    "retained message": Retained as Inline,
+    "usage of retained messages": RetainedUsage as Inline,
+    "position of retained messages": Serial as Plain,
 }
 
 /// The position up to which an event log was delivered to its endpoint.

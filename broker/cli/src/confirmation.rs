@@ -3,6 +3,7 @@
 pub(crate) mod configurations;
 pub(crate) mod devices;
 pub(crate) mod hub;
+pub(crate) mod topics;
 
 use std::io::{IsTerminal, stderr, stdin};
 

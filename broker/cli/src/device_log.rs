@@ -17,6 +17,7 @@ use super::connection::ConnectionArgs;
 use super::output::{
     escape, join_ids, note_missing_nodes, paint, print_fields, print_json, println,
 };
+use super::resource::allow_missing;
 use super::sessions::{address, format_address};
 use super::{CommandError, colored_stdout, hint};
 
@@ -50,6 +51,12 @@ pub struct LogArgs {
     /// Show the entries of this IP address, also those of unknown devices
     #[arg(long, value_name = "IP", conflicts_with = "id")]
     pub address: Option<IpAddr>,
+    #[command(flatten)]
+    pub options: LogOptions,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct LogOptions {
     /// Keep printing new entries until Ctrl-C
     #[arg(long, short)]
     pub follow: bool,
@@ -64,13 +71,13 @@ pub struct LogArgs {
 }
 
 pub(crate) async fn run(args: &LogArgs) -> Result<(), CommandError> {
-    let rest = args.connection.rest()?;
-    if args.follow {
+    let rest = args.options.connection.rest()?;
+    if args.options.follow {
         return follow(args, &rest).await;
     }
-    let log = read(args, &rest, args.limit).await?;
+    let log = read(args, &rest, args.options.limit).await?;
     let entries = &log.entries;
-    if args.json {
+    if args.options.json {
         print_json(&entries)?;
     } else {
         entries.iter().try_for_each(print_entry)?;
@@ -92,7 +99,11 @@ async fn read(args: &LogArgs, rest: &RestClient, top: u16) -> Result<DeviceLogPa
 
 async fn explain_empty(args: &LogArgs, rest: &RestClient) {
     let Some(id) = &args.id else { return hint("No entries.") };
-    if rest.device(id).await.is_err_and(|error| error.is_device_not_found()) {
+    let found = match id.strip_prefix("$account:") {
+        Some(name) => rest.account(name).await.map(drop),
+        None => rest.device(id).await.map(drop),
+    };
+    if matches!(allow_missing(found), Ok(false)) {
         eprintln!("{id} is not registered, and no client has used this id recently");
     } else {
         hint(&format!("No recent entries for {id}. Show those of all clients: ironhub device log"));
@@ -104,7 +115,7 @@ async fn follow(args: &LogArgs, rest: &RestClient) -> Result<(), CommandError> {
     let mut log = read(args, rest, TOP_MAX).await?;
     note_missing_nodes(&log.missing_nodes);
     hint("Waiting for new entries. Press Ctrl-C to stop.");
-    let older = log.entries.iter().rev().skip(args.limit.into());
+    let older = log.entries.iter().rev().skip(args.options.limit.into());
     let mut known: HashSet<LogEntry> = older.cloned().collect();
     // While a node is missing, entries that were too old for a full response take the place of its entries.
     let mut oldest = UnixMs(0);
@@ -112,7 +123,11 @@ async fn follow(args: &LogArgs, rest: &RestClient) -> Result<(), CommandError> {
     loop {
         let entries = &log.entries;
         for entry in entries.iter().filter(|entry| entry.time >= oldest && !known.contains(entry)) {
-            if args.json { println(&json!(entry).to_string()) } else { print_entry(entry) }?;
+            if args.options.json {
+                println(&json!(entry).to_string())
+            } else {
+                print_entry(entry)
+            }?;
         }
         if entries.len() == usize::from(TOP_MAX) {
             oldest = oldest.max(entries[0].time);

@@ -11,6 +11,7 @@
 #[macro_use(eprint, eprintln, println)]
 extern crate anstream;
 
+pub mod account;
 mod blob_file;
 pub mod c2d;
 pub mod ca;
@@ -59,6 +60,7 @@ pub mod storage;
 mod table;
 #[cfg(test)]
 mod test_arguments;
+pub mod topic;
 pub mod transfer;
 pub mod twin;
 
@@ -130,6 +132,12 @@ pub enum Command {
     /// Manage certificate authorities for devices
     #[command(subcommand)]
     Ca(ca::CaCommand),
+    /// Manage user names and passwords of MQTT clients that are not devices
+    #[command(subcommand)]
+    Account(Box<account::AccountCommand>),
+    /// Allow and watch free MQTT topics, and manage their sessions and retained messages
+    #[command(subcommand)]
+    Topic(Box<topic::TopicCommand>),
     /// Show and change the settings of the hub
     #[command(subcommand)]
     Hub(hub::HubCommand),
@@ -242,6 +250,8 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
         Command::Job(command) => finish(run_client(job::run(&command))),
         Command::Enrollment(command) => finish(run_client(enrollment::run(&command))),
         Command::Ca(command) => finish(run_client(ca::run(&command))),
+        Command::Account(command) => finish(run_client(account::run(&command))),
+        Command::Topic(command) => finish(run_client(topic::run(&command))),
         Command::Hub(command) => finish(run_client(hub::run(&command))),
         Command::Policy(command) => finish(run_client(policy::run(&command))),
         Command::Key(command) => finish(run_client(key::run(&command))),

@@ -90,12 +90,13 @@ Test the routes of the hub, or a new condition:
   ironhub route test --condition \"level = 'high'\" --property level=low";
 
 /// Message sources, with their names in the REST API.
-const SOURCES: [&str; 5] = [
+const SOURCES: [&str; 6] = [
     "DeviceMessages",
     "TwinChangeEvents",
     "DeviceLifecycleEvents",
     "DeviceConnectionStateEvents",
     "DeviceJobLifecycleEvents",
+    "MqttBrokerMessages",
 ];
 
 #[derive(Clone, Debug, Args)]

@@ -1,6 +1,7 @@
 // The frame of the console: session, navigation, keys, and the line with the equivalent command.
 
 import { access } from "./pages/access.js";
+import { account } from "./pages/account.js";
 import { changes } from "./pages/changes.js";
 import { clientAddress } from "./pages/client_address.js";
 import { cluster } from "./pages/cluster.js";
@@ -25,6 +26,8 @@ import { rollouts } from "./pages/rollouts.js";
 import { route, routes } from "./pages/routes.js";
 import { settings } from "./pages/settings.js";
 import { signIn, useLink } from "./pages/sign_in.js";
+import { topicSession } from "./pages/topic_sessions.js";
+import { topics } from "./pages/topics.js";
 import { TOKEN, call } from "./parts/api.js";
 import { button, copyButton, facts, head, needsRole } from "./parts/controls.js";
 import { openDialog } from "./parts/dialog.js";
@@ -42,6 +45,9 @@ const PAGES = [
   { path: "address", open: clientAddress, section: "connections" },
   { path: "messages", open: messages, label: "Messages", key: "m", role: "operator" },
   { path: "message", open: message, section: "messages", role: "operator" },
+  { path: "topics", open: topics, label: "Topics", key: "t" },
+  { path: "topic-session", open: topicSession, section: "topics" },
+  { path: "account", open: account, section: "topics" },
   { path: "event-logs", open: eventLogs, label: "Event logs", key: "e" },
   { path: "event-log", open: eventLog, section: "event-logs" },
   { path: "kafka-group", open: kafkaGroup, section: "event-logs" },

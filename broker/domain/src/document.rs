@@ -10,6 +10,7 @@ use crate::HubError;
 use crate::limits::{CONFIGURATIONS_MAX, JOBS_MAX};
 use crate::provisioning::{GROUPS_MAX, LINKED_HUBS_MAX};
 use crate::registry::{IfMatch, PutMode};
+use crate::topics::limits::ACCOUNTS_MAX;
 
 /// Files that all nodes of a hub need. There are about a dozen.
 const SHARED_FILES_MAX: usize = 64;
@@ -49,10 +50,14 @@ pub enum DocumentKind {
     Change,
     /// The members and offsets of a [Kafka group](crate::kafka).
     KafkaGroup,
+    /// An [account](crate::topics::Account) for free topics. Contains the hash of its password.
+    Account,
+    /// The [rules](crate::topics::RuleList) for free topics; a hub has at most one such document.
+    TopicRules,
 }
 
 impl DocumentKind {
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::Configuration,
         Self::Job,
         Self::Transfer,
@@ -69,6 +74,8 @@ impl DocumentKind {
         Self::Positions,
         Self::Change,
         Self::KafkaGroup,
+        Self::Account,
+        Self::TopicRules,
     ];
 
     /// The number of this kind in records and commands. Numbers must never be reused.
@@ -85,6 +92,8 @@ impl DocumentKind {
             Self::Positions => 9,
             Self::Change => 10,
             Self::KafkaGroup => 11,
+            Self::Account => 12,
+            Self::TopicRules => 13,
             Self::Enrollment => 27,
             Self::EnrollmentGroup => 28,
             Self::Registration => 29,
@@ -102,7 +111,12 @@ impl DocumentKind {
         match self {
             Self::Configuration => CONFIGURATIONS_MAX,
             Self::Job | Self::Transfer => JOBS_MAX,
-            Self::Routing | Self::Settings | Self::DeviceAuthority | Self::Layout => 1,
+            Self::Routing
+            | Self::Settings
+            | Self::DeviceAuthority
+            | Self::Layout
+            | Self::TopicRules => 1,
+            Self::Account => ACCOUNTS_MAX,
             Self::Cluster => 2,
             Self::SharedFile => SHARED_FILES_MAX,
             Self::EnrollmentGroup => GROUPS_MAX,
@@ -126,20 +140,22 @@ impl DocumentKind {
         matches!(self, Self::Positions | Self::Change | Self::KafkaGroup)
     }
 
-    /// The name in errors, for the documents of provisioning.
-    const fn provisioning_name(self) -> Option<&'static str> {
+    /// The name in errors, for documents without errors of their own.
+    const fn name(self) -> Option<&'static str> {
         match self {
             Self::Enrollment => Some("enrollment"),
             Self::EnrollmentGroup => Some("enrollment group"),
             Self::Registration => Some("registration"),
             Self::LinkedHub => Some("linked hub"),
+            Self::Account => Some("account"),
+            Self::TopicRules => Some("list of rules"),
             Self::DeviceAuthority => Some("device authority"),
             _ => None,
         }
     }
 
     pub fn not_found(self, id: &str) -> HubError {
-        match (self, self.provisioning_name()) {
+        match (self, self.name()) {
             (Self::EnrollmentGroup, _) => HubError::EnrollmentGroupNotFound(id.to_owned()),
             (_, Some(name)) => HubError::ProvisioningNotFound(format!("{name} {id:?}")),
             (Self::Job | Self::Transfer, _) => HubError::JobNotFound(id.to_owned()),
@@ -148,7 +164,7 @@ impl DocumentKind {
     }
 
     fn exists(self, id: &str) -> HubError {
-        match (self, self.provisioning_name()) {
+        match (self, self.name()) {
             (_, Some(name)) => HubError::ProvisioningAlreadyExists(format!("{name} {id:?}")),
             (Self::Job | Self::Transfer, _) => HubError::JobAlreadyExists(id.to_owned()),
             _ => HubError::ConfigurationAlreadyExists(id.to_owned()),
@@ -157,7 +173,7 @@ impl DocumentKind {
 
     fn too_many(self) -> HubError {
         let max = self.max();
-        match (self, self.provisioning_name()) {
+        match (self, self.name()) {
             (_, Some(name)) => {
                 HubError::InvalidArgument(format!("too many {name}s, the maximum is {max}"))
             }

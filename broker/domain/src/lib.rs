@@ -34,6 +34,7 @@ pub mod routing;
 #[cfg(test)]
 mod test_values;
 pub mod time;
+pub mod topics;
 pub mod twin;
 pub mod upload;
 pub mod version;

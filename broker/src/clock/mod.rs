@@ -76,6 +76,11 @@ pub(crate) fn hub_time() -> HubTime {
     })
 }
 
+/// The time by which sessions and messages of free topics expire. `None` while the hub ends on this node.
+pub(crate) fn running_time() -> Option<RunningMs> {
+    Some(hub_time()).filter(|time| time.run > 0 || cfg!(test)).map(|time| time.running)
+}
+
 /// The sequence numbers of the messages that must not be delivered, because they may have expired during a stop of the hub.
 pub(crate) fn find_doubtful(queue: &Queue) -> Vec<u64> {
     let doubtful = with_history(|history| {

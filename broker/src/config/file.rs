@@ -28,7 +28,8 @@ pub(super) struct FileConfig {
     pub tls: Option<Tls>,
     pub events: Option<Events>,
     pub query: Option<Query>,
-    pub mqtt: Option<SasGrace>,
+    pub mqtt: Option<Mqtt>,
+    pub topics: Option<Topics>,
     pub amqp: Option<SasGrace>,
     pub kafka: Option<Kafka>,
     pub c2d: Option<C2d>,
@@ -80,6 +81,30 @@ pub(super) struct Query {
 #[serde(deny_unknown_fields)]
 pub(super) struct SasGrace {
     pub sas_grace_seconds: Option<Value>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Mqtt {
+    pub sas_grace_seconds: Option<Value>,
+    pub receive_maximum: Option<u64>,
+    pub max_packet_bytes: Option<u64>,
+    pub max_keep_alive_seconds: Option<Value>,
+    pub max_session_expiry_seconds: Option<Value>,
+    pub anonymous_account: Option<String>,
+}
+
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Topics {
+    pub max_sessions: Option<u64>,
+    pub max_subscriptions: Option<u64>,
+    pub max_offline_messages: Option<u64>,
+    pub max_online_messages: Option<u64>,
+    pub max_queued_bytes: Option<u64>,
+    pub max_retained_messages: Option<u64>,
+    pub max_retained_per_account: Option<u64>,
+    pub max_retained_bytes: Option<u64>,
 }
 
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -192,6 +217,7 @@ impl FileConfig {
             "events": self.events,
             "query": self.query,
             "mqtt": self.mqtt,
+            "topics": self.topics,
             "amqp": self.amqp,
             "kafka": self.kafka,
             "c2d": self.c2d,

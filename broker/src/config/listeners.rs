@@ -18,7 +18,7 @@ pub enum ListenAddr {
 /// Flags and environment variables.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct ListenArgs {
-    /// Address for MQTT without TLS, or `off` [default: 127.0.0.1:1883]
+    /// Address for MQTT without TLS, or `off`. On a network, others can read its passwords and messages [default: 127.0.0.1:1883]
     #[arg(long, env = "IRONHUB_MQTT_LISTEN", value_name = "ADDR")]
     pub mqtt_listen: Option<String>,
     /// Address for MQTT over TLS, or `off` [default: 0.0.0.0:8883]
@@ -90,6 +90,11 @@ pub struct ListenAddresses {
 }
 
 impl ListenAddresses {
+    /// Whether MQTT without TLS accepts only clients on this machine.
+    pub fn is_mqtt_local(&self) -> bool {
+        matches!(self.mqtt, ListenAddr::At(address) if address.ip().is_loopback())
+    }
+
     pub(super) fn merge(args: ListenArgs, file: ListenFile) -> Result<Self, ConfigError> {
         Ok(Self {
             mqtt: parse_or("listen.mqtt", args.mqtt_listen.or(file.mqtt), "127.0.0.1:1883")?,

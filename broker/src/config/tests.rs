@@ -78,6 +78,8 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
             "cluster.move_bytes_per_second" => json!(2_000_000),
             "kafka.headers" => json!("text"),
             "limits.profile" => json!("classic"),
+            "mqtt.max_packet_bytes" | "topics.max_online_messages" => json!(2048),
+            "topics.max_queued_bytes" => json!(8_000_000),
             "provisioning.id_scope" => json!("0ne00AB12CD"),
             "query.indexed_tags" => json!(["floor", "place.building"]),
             "upload.device_quota_bytes" | "events.retention_bytes" => json!(100_000),

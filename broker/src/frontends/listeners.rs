@@ -44,6 +44,15 @@ impl Listeners {
             ("kafka", "--kafka-listen", addresses.kafka),
             (ADMIN, "--admin-listen", addresses.admin),
         ];
+        if let ListenAddr::At(address) = addresses.mqtt
+            && !addresses.is_mqtt_local()
+        {
+            tracing::warn!(
+                %address,
+                "MQTT without TLS is open to the network: anybody on the path can read and change passwords, tokens and messages; use \
+                 it only in a network that you trust"
+            );
+        }
         let mut sockets = BTreeMap::new();
         for (name, flag, at) in wanted {
             let ListenAddr::At(addr) = at else { continue };

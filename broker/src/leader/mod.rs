@@ -25,6 +25,7 @@ mod registry;
 pub(crate) mod system;
 #[cfg(test)]
 mod tests;
+pub(crate) mod topics;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

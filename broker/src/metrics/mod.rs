@@ -11,6 +11,7 @@ pub(crate) mod leaders;
 pub mod partitions;
 pub mod process;
 pub mod provisioning;
+pub(crate) mod topics;
 
 pub use crate::net::metrics::{certificates, connections, http};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -35,6 +36,7 @@ pub fn install() -> anyhow::Result<PrometheusHandle> {
     partitions::describe();
     process::describe();
     provisioning::describe();
+    topics::describe();
     crate::blob::files::metrics::describe();
     ironhub_traces::describe();
     Ok(handle)

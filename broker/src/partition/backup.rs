@@ -14,6 +14,7 @@ use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::notice::NoticeKind;
 use ironhub_domain::partition::{DoublingPhase, EventLog, RestoreTime, Stream, TrimMark};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::topics::{RouteState, Serial, ShardCounters, TopicRow};
 use ironhub_domain::twin::Twin;
 
 use super::keys::{self, Key};
@@ -145,6 +146,7 @@ pub(crate) fn skip_lost_numbers(
             log.skip_lost_numbers(time);
             write(&[put(key, &log)])?;
         }
+        write(&raise_shard(view, partition, time)?)?;
         // After the recovery of a partition, the system leader still has its positions in these queues.
         for kind in [NoticeKind::Feedback, NoticeKind::FileUpload] {
             let key = keys::c2d::notice_counters(partition, kind);
@@ -168,6 +170,7 @@ pub(crate) fn skip_lost_numbers(
     if !partitions.contains(&SYSTEM) {
         return Ok(());
     }
+    write(&reset_routes(view, time)?)?;
     let kind = DocumentKind::Configuration;
     for mut document in view.read_all::<Document>(&keys::documents(SYSTEM, kind))? {
         // The hub itself reports a document that it cannot read.
@@ -179,6 +182,33 @@ pub(crate) fn skip_lost_numbers(
         write(&[put(keys::document(SYSTEM, kind, &document.id), &document)])?;
     }
     Ok(())
+}
+
+/// Other partitions may have later serials of this one, and would ignore its next messages.
+fn raise_shard(
+    view: &dyn StateView,
+    partition: PartitionId,
+    time: RestoreTime,
+) -> Result<Vec<Change>, StorageError> {
+    let key = keys::topics::row(partition, ShardCounters::KEY);
+    let mut counters = match view.read(&key)? {
+        Some(TopicRow::Counters(counters)) => counters,
+        _ if view.read(&keys::topics::routes_version())?.is_none() => return Ok(Vec::new()),
+        _ => ShardCounters { partition, last: Serial::default(), positions: BTreeMap::new() },
+    };
+    counters.last = Serial(time.raise_sequence(counters.last.0));
+    Ok(vec![put(key, &TopicRow::Counters(counters))])
+}
+
+/// The subscriptions can be newer than the routes, so each partition gets all messages until it has compared them.
+fn reset_routes(view: &dyn StateView, time: RestoreTime) -> Result<Vec<Change>, StorageError> {
+    let states = keys::all_of(SYSTEM, keys::kind::TOPIC_ROUTE_STATE);
+    let mut changes = view.list(&states, usize::MAX, |key, _| {
+        Ok(Some(Change::Put(Area::Records, key.into(), RouteState::default().encode())))
+    })?;
+    let key = keys::topics::routes_version();
+    changes.extend(view.read(&key)?.map(|version| put(key, &time.raise_sequence(version))));
+    Ok(changes)
 }
 
 /// A twin or queue without a record gets one, because it may have been changed after the backup.

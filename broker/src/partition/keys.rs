@@ -6,6 +6,7 @@ pub(super) mod c2d;
 pub(super) mod index;
 pub(super) mod jobs;
 pub(super) mod kind;
+pub(super) mod topics;
 
 use std::marker::PhantomData;
 

@@ -6,7 +6,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ironhub_api::commands::{SPLIT_STEPS, SplitStep, decode_within, frees_space};
+use ironhub_api::commands::{
+    SPLIT_STEPS, SplitStep, TOPIC_COMMANDS, TopicCommand, decode_within, frees_space,
+};
 use ironhub_api::records::Record;
 use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
 use ironhub_cluster::{ApplyContext, ApplyError, StateMachine};
@@ -19,6 +21,7 @@ use ironhub_domain::version::ClusterVersion;
 use super::record_source::{RecordSource, damage_error, decode};
 use super::records::SYSTEM;
 use super::row::RowBuilder;
+use super::topics::{self, RouteUpdate};
 use super::transaction::Transaction;
 use super::watermark::{SystemChanges, Watermarks};
 use super::{commands, keys, split};
@@ -91,6 +94,8 @@ pub struct PartitionMachine {
     files: Vec<FileChange>,
     /// Used only by the system partition.
     system_changes: SystemChanges,
+    /// The changes of routes since the last commit.
+    routes: Vec<RouteUpdate>,
 }
 
 impl PartitionMachine {
@@ -110,6 +115,7 @@ impl PartitionMachine {
             watermarks,
             changed: false,
             files: Vec::new(),
+            routes: Vec::new(),
             system_changes,
         }
     }
@@ -140,6 +146,12 @@ impl PartitionMachine {
         command: &[u8],
         tx: &mut StateTx<'_>,
     ) -> Result<Outcome, ApplyError> {
+        if command.first().is_some_and(|kind| TOPIC_COMMANDS.contains(kind)) {
+            let command = TopicCommand::decode(buffer, command).ok_or_else(|| {
+                ApplyError::UnknownCommand("invalid command of free topics".into())
+            })?;
+            return Ok(topics::apply(command, self.partition, &mut self.routes, tx)?);
+        }
         self.changed = true;
         match decode_within(buffer, command) {
             Ok(command) => {
@@ -237,8 +249,11 @@ impl StateMachine for PartitionMachine {
         for (stream, log) in self.logs.iter() {
             self.watermarks.publish(self.partition, stream, *log);
         }
+        if !self.routes.is_empty() {
+            self.watermarks.routes.publish(std::mem::take(&mut self.routes));
+        }
         if !self.files.is_empty() {
-            self.watermarks.publish_files(std::mem::take(&mut self.files));
+            self.watermarks.files.publish(std::mem::take(&mut self.files));
         }
         if std::mem::take(&mut self.changed) && self.partition == SYSTEM {
             self.watermarks.system_changed(self.system_changes);
@@ -251,7 +266,11 @@ impl StateMachine for PartitionMachine {
         self.changed = true;
         self.system_changes.count_all();
         self.files.clear();
-        self.watermarks.forget_files();
+        self.watermarks.files.forget();
+        if partition == SYSTEM {
+            self.routes.clear();
+            self.watermarks.routes.forget();
+        }
         self.logs = Logs::default();
         let logs = store.list(&keys::event_logs(partition), usize::MAX, |key, value| {
             let stream = keys::event_log_stream(key);

@@ -22,6 +22,7 @@ pub(crate) mod split;
 mod table;
 #[cfg(test)]
 mod tests;
+pub(crate) mod topics;
 mod transaction;
 pub mod watermark;
 

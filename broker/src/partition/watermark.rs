@@ -11,16 +11,58 @@ use ironhub_domain::partition::{Command, EventLog, PerPartition, Stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::topics::RouteUpdate;
+
 /// Most changes of files that wait for their reader, which takes them several times a second.
 const FILE_CHANGES_MAX: usize = 200_000;
+/// The same for changes of routes, each with up to 32 KB.
+const ROUTE_UPDATES_MAX: usize = 1024;
+
+/// The applied changes of some records, for one reader that has them in memory.
+pub(crate) struct ChangeFeed<T, const MAX: usize> {
+    changes: Mutex<Option<Vec<T>>>,
+    signal: watch::Sender<()>,
+}
+
+impl<T, const MAX: usize> Default for ChangeFeed<T, MAX> {
+    fn default() -> Self {
+        Self { changes: Mutex::default(), signal: watch::Sender::default() }
+    }
+}
+
+impl<T, const MAX: usize> ChangeFeed<T, MAX> {
+    /// The changes since the last call. `None` if they are not all known, so that the reader must read the records.
+    pub(crate) fn take(&self) -> Option<Vec<T>> {
+        self.changes.lock().replace(Vec::new())
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<()> {
+        self.signal.subscribe()
+    }
+
+    /// Called by a state machine when the changed records can be read.
+    pub(super) fn publish(&self, more: Vec<T>) {
+        match &mut *self.changes.lock() {
+            Some(known) if known.len() + more.len() <= MAX => known.extend(more),
+            all => *all = None,
+        }
+        self.signal.send_replace(());
+    }
+
+    /// Makes the reader read all records again.
+    pub(crate) fn forget(&self) {
+        *self.changes.lock() = None;
+        self.signal.send_replace(());
+    }
+}
 
 /// The counters of all event logs, as this node has applied them. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Watermarks {
     partitions: Arc<PerPartition<PartitionWatermarks>>,
     system: watch::Sender<SystemChanges>,
-    /// See [`Watermarks::take_files`].
-    files: Arc<Mutex<Option<Vec<FileChange>>>>,
+    pub(crate) files: Arc<ChangeFeed<FileChange, FILE_CHANGES_MAX>>,
+    pub(crate) routes: Arc<ChangeFeed<RouteUpdate, ROUTE_UPDATES_MAX>>,
 }
 
 /// Counts the changes of the system partition's records that this node has applied.
@@ -69,25 +111,6 @@ struct PartitionWatermarks {
 }
 
 impl Watermarks {
-    /// The changes of files that this node has applied since the last call. `None` if they are not all known.
-    pub(crate) fn take_files(&self) -> Option<Vec<FileChange>> {
-        self.files.lock().replace(Vec::new())
-    }
-
-    /// Called by a state machine when the records of these files can be read.
-    pub(super) fn publish_files(&self, changes: Vec<FileChange>) {
-        let mut files = self.files.lock();
-        match &mut *files {
-            Some(known) if known.len() + changes.len() <= FILE_CHANGES_MAX => known.extend(changes),
-            _ => *files = None,
-        }
-    }
-
-    /// Called by a state machine whose records were replaced.
-    pub(super) fn forget_files(&self) {
-        *self.files.lock() = None;
-    }
-
     /// Notifies the receiver when this node has applied a change of the system partition's records, from any node.
     pub fn subscribe_system(&self) -> watch::Receiver<SystemChanges> {
         self.system.subscribe()

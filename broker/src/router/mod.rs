@@ -6,6 +6,7 @@
 //! | `session` | [`DeviceSession`], the functions for frontends |
 //! | `route` | the sessions of each partition, and the task that moves them to each new leader |
 //! | `live_session`, `port` | sends the requests of a session to its leader; receives replies and events |
+//! | `topics`, `passwords` | [`TopicSession`], the connection to the shard of a session on free topics; the logins of accounts |
 //! | `attachment` | the connection to one leader |
 //! | `state`, `requests`, `method_calls` | what a session remembers for the next leader |
 
@@ -13,6 +14,7 @@ mod attachment;
 mod changes;
 mod live_session;
 mod method_calls;
+mod passwords;
 mod port;
 #[cfg(test)]
 pub(crate) mod probe;
@@ -23,11 +25,13 @@ mod route;
 mod session;
 mod state;
 mod suspects;
+mod topics;
 mod waiting_room;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::Guard;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_api::Request;
@@ -45,14 +49,17 @@ use ironhub_domain::partition::KeyHash;
 use ironhub_domain::partition::{PartitionLayout, Stream};
 use ironhub_domain::provisioning::{Hubs, LinkedHub};
 use ironhub_domain::routing::{Endpoint, EndpointKind};
+use ironhub_domain::topics::{AccessList, Login, Owner, RetainedUsage, TopicMessage};
 use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
+use self::passwords::Passwords;
 use self::request::{ConnectRequest, EdgeDeviceLogin};
 use self::route::SessionTable;
+use self::topics::ChannelTable;
 use self::waiting_room::WaitingRoom;
 use crate::config::LiveSettings;
 use crate::device_log::{self, Report, Standing};
@@ -64,12 +71,15 @@ use crate::net::certificates::devices::DeviceIssuer;
 use crate::net::gradual_close::GradualClose;
 pub(crate) use provisioning::Admission;
 pub use session::DeviceSession;
+pub(crate) use topics::TopicSession;
 
 /// The router. It is cheap to clone, and each frontend has one.
 #[derive(Clone)]
 pub struct Router {
     leader: Leader,
     table: Arc<SessionTable>,
+    channels: Arc<ChannelTable>,
+    passwords: Arc<Passwords>,
     waiting_room: Arc<WaitingRoom>,
     /// The task of [`Router::shed_connections`].
     shedding: Arc<Mutex<Option<AbortHandle>>>,
@@ -84,6 +94,8 @@ impl Router {
         let leader = Leader::new(state);
         Self {
             table: SessionTable::start(leader.clone(), patience),
+            channels: ChannelTable::new(leader.clone(), patience),
+            passwords: Arc::default(),
             waiting_room: Arc::default(),
             shedding: Arc::default(),
             open_changes: Arc::default(),
@@ -184,13 +196,71 @@ impl Router {
     /// Asks all sessions of this node to end, because it stops. With `pace`, each session works until its turn.
     /// AMQP ends its sessions itself then.
     pub async fn close_sessions(&self, pace: Option<&GradualClose>) {
-        let sessions = self.table.sessions();
-        let Some(pace) = pace else { return sessions.for_each(|session| session.stop()) };
-        let turns = sessions.filter(|session| !session.is_amqp).map(|session| async move {
-            pace.turn().await;
-            session.stop();
-        });
-        turns.collect::<FuturesUnordered<_>>().count().await;
+        let devices = self.table.sessions().filter(|session| pace.is_none() || !session.is_amqp);
+        let devices = devices.map(|session| stop_in_turn(pace, move || session.stop()));
+        let accounts = self
+            .channels
+            .list_accounts()
+            .into_iter()
+            .map(|connection| stop_in_turn(pace, move || connection.stop()));
+        tokio::join!(
+            FuturesUnordered::from_iter(devices).count(),
+            FuturesUnordered::from_iter(accounts).count()
+        );
+    }
+}
+
+async fn stop_in_turn(pace: Option<&GradualClose>, stop: impl FnOnce()) {
+    if let Some(pace) = pace {
+        pace.turn().await;
+    }
+    stop();
+}
+
+/// Free topics.
+impl Router {
+    /// The current accounts and rules.
+    pub(crate) fn topic_access(&self) -> Guard<Arc<AccessList>> {
+        self.leader.facts().topic_access.load()
+    }
+
+    pub(crate) fn passwords(&self) -> &Passwords {
+        &self.passwords
+    }
+
+    /// Returns an error if this node must not accept another client.
+    pub(crate) fn check_admits_sessions(&self) -> Result<(), HubError> {
+        self.leader.check_admits_sessions()
+    }
+
+    /// Begins to connect a client to its session. The state of the result shows the outcome.
+    pub(crate) fn connect_topics(&self, login: Login) -> TopicSession {
+        self.channels.connect(login)
+    }
+
+    /// Whether the limits have room for a retained message. It `reserves` the room unless it is a will.
+    pub(crate) fn admit_retained(
+        &self,
+        owner: &Owner,
+        message: &Arc<TopicMessage>,
+        reserves: bool,
+    ) -> bool {
+        self.leader.retained().admit(owner, message, reserves)
+    }
+
+    pub(crate) fn retained_usage(&self) -> Result<RetainedUsage, HubError> {
+        self.leader.retained().usage()
+    }
+
+    /// Sends a request to each device partition.
+    pub(crate) async fn call_partitions<R: Request>(
+        &self,
+        request: impl Fn(PartitionId) -> R + Send + Sync,
+    ) -> Result<Vec<R::Reply>, HubError>
+    where
+        Leader: Answer<R>,
+    {
+        self.leader.call_partitions(request).await
     }
 }
 

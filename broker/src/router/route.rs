@@ -36,7 +36,7 @@ const SESSIONS_PER_PAUSE: usize = 2_000;
 const REPLY_CHECK: Duration = Duration::from_millis(2);
 
 /// Time for which the sessions of a partition wait for its split, which takes longer the more records it has.
-const SPLIT_TIME: Duration = Duration::from_secs(60);
+pub(super) const SPLIT_TIME: Duration = Duration::from_secs(60);
 
 /// The sessions of all partitions.
 pub(super) struct SessionTable {

@@ -70,6 +70,8 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /storage/containers
          GET /storage/containers/{}
          POST /storage/key/regenerate
+         DELETE/PATCH/PUT /accounts/{}
+         PUT /topics/rules
          POST /subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/IotHubKeys/{}/listkeys
          DELETE/PUT /subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/eventHubEndpoints/{}/ConsumerGroups/{}
          POST /subscriptions/{}/resourceGroups/{}/providers/Microsoft.Devices/IotHubs/{}/listkeys
@@ -101,6 +103,13 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /eventLogs
          GET /kafkaGroups
          GET /kafkaGroups/{}
+         GET /accounts
+         GET /accounts/{}
+         GET /topics
+         GET /topics/check
+         GET /topics/rules
+         GET /topics/session
+         GET /topics/sessions
          GET /rollouts
          GET /rollouts/{}
          GET /statistics/devices
@@ -143,6 +152,9 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /consumerGroups/{}
          DELETE /kafkaGroups/{}
          POST /kafkaGroups/{}/reset
+         GET /topics/messages
+         DELETE/GET /topics/retained
+         DELETE /topics/session
          POST /devices/query
          GET /devices/{}/activity
          DELETE/GET /devices/{}/commands

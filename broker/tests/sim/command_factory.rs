@@ -230,8 +230,12 @@ fn session(rng: &mut StdRng) -> StoredSession {
         kind: FilterKind::C2d,
         filter: "devices/device-0/messages/devicebound/#".into(),
         qos: 1,
+        identifier: 0,
     };
-    StoredSession { subscriptions: vec![subscription; rng.random_range(0..4)] }
+    StoredSession {
+        subscriptions: vec![subscription; rng.random_range(0..4)],
+        expiry_seconds: None,
+    }
 }
 
 fn patch(rng: &mut StdRng) -> Object {

@@ -109,6 +109,20 @@ service:
   # Networks of load balancers that send PROXY protocol headers. The hub refuses connections without a header from them
   proxyProtocol: []
 
+plainMqtt:
+  # Accept MQTT without TLS on port 1883 of the service `hub-mqtt`, for clients of [free
+  # topics](../../../docs/features/topics.md). **Anybody on the network path can read and change passwords, tokens and
+  # messages.** Use it only in a network that you trust
+  enabled: false
+  # Type of this service. It has the traffic policy, the load balancer class and the source ranges of `service`
+  serviceType: "ClusterIP"
+  # Annotations of this service. In a cloud, a load balancer is usually public unless an annotation makes it internal
+  annotations: {}
+  # Port on each Kubernetes node, for the types `NodePort` and `LoadBalancer`. 0: chosen by Kubernetes
+  nodePort: 0
+  # Sources (`from` of a NetworkPolicy) that can connect to this port. Empty: those of `networkPolicy.clients`
+  clients: []
+
 gateway:
   # Accept adapters for devices with other protocols on port 7443 of the service `hub-gateway`, which is only reachable
   # inside the cluster; see the [gateway guide](../../../docs/features/gateway.md)

@@ -18,7 +18,7 @@ use crate::target::TargetArgs;
 /// Must be shorter than the lifetime of SAS tokens.
 const DURATION_SECONDS_MAX: u64 = 3_600;
 /// Largest message that the hub accepts (device-protocols.md 6.2).
-const SIZE_BYTES_MAX: i64 = 262_144;
+pub const SIZE_BYTES_MAX: i64 = 262_144;
 /// Default number of unacknowledged messages per device in an open loop.
 const OPEN_LOOP_WINDOW: u16 = 1_024;
 /// Default number of unacknowledged messages per device in a closed loop.
@@ -111,14 +111,14 @@ pub fn rate(text: &str) -> Result<f64, String> {
     }
 }
 
+pub fn default_window(rate: Option<f64>) -> u16 {
+    if rate.is_some() { OPEN_LOOP_WINDOW } else { CLOSED_LOOP_WINDOW }
+}
+
 impl D2cArgs {
     /// Unacknowledged messages per device.
     pub fn window(&self) -> u16 {
-        self.window.unwrap_or(if self.rate.is_some() {
-            OPEN_LOOP_WINDOW
-        } else {
-            CLOSED_LOOP_WINDOW
-        })
+        self.window.unwrap_or(default_window(self.rate))
     }
 
     pub fn plan(&self) -> anyhow::Result<Plan> {

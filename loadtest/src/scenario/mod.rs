@@ -19,6 +19,7 @@ pub mod registry;
 pub mod render;
 pub mod run;
 pub mod sink;
+pub mod topics;
 
 /// Connections that a thread or client process opens at the same time.
 pub const CONCURRENT_CONNECTS_MAX: usize = 64;

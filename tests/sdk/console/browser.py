@@ -211,7 +211,8 @@ class Person:
         """The command line accepts each command on the screen. It then finds no hub, so it changes nothing."""
         commands = self.page.evaluate("""() => [...document.querySelectorAll(".cli > code, .command pre, [data-command]")]
             .map((element) => element.dataset.command ?? element.textContent)""")
-        for text in {part for it in commands for part in re.split(r" \| xargs .*? -n 1 ", it)} - checked_commands:
+        separator = r" \| xargs .*? -n 1 | && (?=ironhub )"
+        for text in {part for it in commands for part in re.split(separator, it)} - checked_commands:
             program, *arguments = shlex.split(text + " dev1" if text.endswith(" --") else text)
             result = subprocess.run(
                 [os.environ["IRONHUB_BIN"], *arguments],

@@ -22,7 +22,8 @@ PROVIDER = "127.0.0.2:9443"
 # The operations that each role adds to the one before it. Written by hand: everything else must be refused.
 VIEWER = """GET /openapi.json|GET /status|GET /status/history|GET /statistics/devices|GET /devices|GET /devices/x|GET /devices/x/modules
 GET /devices/x/connections|GET /devices/x/log|GET /deviceLog|GET /changes|GET /connections
-GET /eventLogs|GET /kafkaGroups|GET /kafkaGroups/x|GET /statistics/senders|GET /statistics/troubles"""
+GET /eventLogs|GET /kafkaGroups|GET /kafkaGroups/x|GET /statistics/senders|GET /statistics/troubles
+GET /accounts|GET /accounts/x|GET /topics|GET /topics/rules|GET /topics/check|GET /topics/sessions|GET /topics/session"""
 OPERATOR = """POST /devices/query|GET /twins/x|PATCH /twins/x|PUT /twins/x|POST /twins/x/methods|GET /twins/x/modules/x
 PATCH /twins/x/modules/x|PUT /twins/x/modules/x|POST /twins/x/modules/x/methods|POST /devices/x/messages/deviceBound
 POST /devices/x/modules/x/messages/deviceBound|GET /devices/x/commands|DELETE /devices/x/commands|DELETE /devices/x/modules/x/commands
@@ -32,6 +33,7 @@ GET /configurations/x|PUT /configurations/x|DELETE /configurations/x|GET /provis
 GET /rollouts|GET /rollouts/x|PUT /rollouts/x|DELETE /rollouts/x|POST /rollouts/x/pause|POST /rollouts/x/resume
 POST /rollouts/x/advance|POST /rollouts/x/rollback|GET /twins/x/rollouts|GET /twins/x/modules/x/rollouts
 PUT /jobs/registry/x|GET /devices/x/series
+DELETE /topics/session|GET /topics/retained|DELETE /topics/retained|GET /topics/messages
 GET /enrollments/x|POST /enrollmentGroups/query|GET /enrollmentGroups/x|POST /registrations/query|POST /registrations/x/query|GET /registrations/x"""
 # These would bring keys to a browser.
 CLOSED = ["/backups/1/parts/0", "/policies/iothubowner", "/jobs"]

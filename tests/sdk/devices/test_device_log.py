@@ -186,7 +186,7 @@ MISTAKES = [
         "not HOST/ID",
         lambda it: mosquitto(it, u=f"HostName=a.b;SharedAccessKey={KEY_WITH_SLASH}"),
     ),
-    ("mqtt", "mqtt_version", "MQTT 5", lambda it: mosquitto(it, V="mqttv5")),
+    ("mqtt", "mqtt_version", "protocol level 3", lambda it: mosquitto(it, V="mqttv31")),
     ("mqtt", "qos_2", "QoS 2", lambda it: mosquitto(it, q=2)),
     ("mqtt", "unknown_topic", "sensors/hall", lambda it: mosquitto(it, t="sensors/hall")),
     ("mqtt", "topic_of_other_device", "devices/x/", lambda it: mosquitto(it, t="devices/x/messages/events/")),

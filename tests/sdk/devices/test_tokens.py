@@ -143,9 +143,8 @@ async def test_wrong_credentials_are_refused_with_code_5(hub, device):
 
 
 async def test_other_protocol_levels_are_refused(hub, device):
-    # The response to MQTT 5 has the format and the reason code of MQTT 5.
-    for level, code in ((3, 1), (5, 0x84)):
+    for level in (3, 6):
         client = await Mqtt.open(hub)
         client.send_connect(device.id, device.user, device.token(), level=level)
-        assert await client.return_code() == code, level
+        assert await client.return_code() == 1, level
         await client.until_closed()

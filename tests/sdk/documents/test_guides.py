@@ -96,6 +96,27 @@ def test_hub_for_one_command(terminals):
     assert admin("/health/live")[0] == 0
 
 
+# From `mosquitto_passwd -c -b passwd bob secret`.
+MOSQUITTO_PASSWORDS = (
+    "bob:$7$101$Gb4lAqJhroTtZpMV$"
+    "wrk3zMGmgSWsTwBVye1xB/ieSZZmME4mvQbAZy7J3qrT5Es32CGGgisGwPELcUXFPKYsyCfiI2gJsK7RXJpbhA==\n"
+)
+
+
+def test_mqtt_broker(terminals):
+    account, exchange, check, serve, applications, move, route = blocks("docs/guides/mqtt-broker.md")
+    server = terminals.start(serve)
+    server.expect("hub is ready")
+    server.expect("MQTT without TLS is open to the network")
+    output = terminals.run(account + exchange + check + applications + route)
+    assert 'home/kitchen/climate {"temperature": 21.5}' in output
+    event = output.splitlines()[-1]
+    assert "$account:alice" in event and "home/cellar/climate" in event
+    (terminals.folder / "passwd").write_text(MOSQUITTO_PASSWORDS)
+    (terminals.folder / "acl").write_text("user bob\ntopic read home/#\n")
+    assert "21.5" in terminals.run(f"{move}mosquitto_sub -h 127.0.0.2 -u bob -P secret -t 'home/#' -C 1")
+
+
 @NEEDS_TOOLS
 def test_node_red(terminals):
     serve, _install, start, send = blocks("docs/guides/node-red.md")

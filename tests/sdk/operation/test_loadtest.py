@@ -88,6 +88,8 @@ def counters(hub):
         "ironhub_d2c_accepted_total": "telemetry",
         "ironhub_c2d_enqueued_total": "c2d",
         "ironhub_methods_answered_total": "methods",
+        "ironhub_topics_published_total": "published",
+        "ironhub_topics_delivered_total": "delivered",
         **{f'ironhub_c2d_settled_total{{how="{how}"}}': how for how in ("complete", "reject", "abandon")},
     }
     found = Counter()
@@ -143,6 +145,24 @@ def test_d2c_counts_the_messages_that_the_hub_accepts(hub, transport, qos):
     done = loadtest("d2c", "--json", *load, *access(hub, "d2c-"), "--create")
     assert done.returncode == 0 and json.loads(done.stdout)["acked"] == 100, done
     until(lambda: (counters(hub) - before)["telemetry"] == 100, lambda: f"100 in {counters(hub) - before}")
+
+
+@pytest.mark.parametrize("options", ["--qos 0 --ws", "--qos 1 --tls", "--qos 2 --tls --persistent --rate 50"])
+def test_topics_delivers_each_message_to_each_subscriber_and_removes_its_account(hub, options):
+    rules = {"rules": [{"who": "device:other", "allow": ["publish"], "topics": ["other"]}]}
+    hub.registry.request("PUT", "/topics/rules", rules)
+    before = counters(hub)
+    load = ["--publishers", 2, "--subscribers", 3, "--warmup", 0, "--duration", 1, *options.split()]
+    done = loadtest("topics", "--json", *load, *access(hub, "topics-"), "--create", "--pid", hub.process.pid)
+    assert done.returncode == 0, done
+    report = json.loads(done.stdout)
+    assert report["delivered"] == report["latency_ms"]["messages"] == 3 * report["published"] > 0
+    assert (report["lost"], report["duplicated"], report["reordered"]) == (0, 0, 0)
+    assert report["rate"] in (None, report["published"]) and report["processes"]["rss_peak"] > 0
+    expected = {name: report[name] for name in ("published", "delivered")}
+    until(lambda: counters(hub) - before == expected, lambda: f"{expected} in {counters(hub) - before}")
+    assert hub.registry.request("GET", "/accounts").json["value"] == []
+    assert hub.registry.request("GET", "/topics/rules").json == rules
 
 
 def test_agents_share_the_load_and_refuse_strangers(hub, tmp_path):

@@ -19,6 +19,7 @@ pub mod management;
 pub mod provisioning;
 pub mod status;
 pub mod storage;
+pub mod topics;
 
 use ironhub_domain::ids::NodeId;
 use serde::de::DeserializeOwned;

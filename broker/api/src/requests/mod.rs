@@ -19,4 +19,5 @@ pub mod registry;
 pub mod splits;
 pub mod steps;
 pub mod tasks;
+pub mod topics;
 pub mod twins;

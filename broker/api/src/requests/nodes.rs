@@ -18,9 +18,11 @@ pub struct FactsVersion {
     pub index: u64,
     /// Their hash. With it, a node whose disk hangs can tell that the entries that it lacks change no fact.
     pub digest: u64,
+    /// The version of the routes of free topics. Only their messages wait for it, and the lease does not.
+    pub routes: u64,
 }
 
-message!(FactsVersion { 1 index, 2 digest });
+message!(FactsVersion { 1 index, 2 digest, 3 routes });
 
 /// The deliveries to one endpoint by one node, since its start.
 #[derive(Clone, Debug, Default)]

@@ -34,5 +34,5 @@ message!(Authority {
 message!(ConsumerGroup { 1 name, 2 created });
 
 names!(FilterKind { 1 C2d, 2 Inputs, 3 Module, 4 TwinResponses, 5 Desired, 6 Methods });
-message!(Subscription { 1 kind, 2 filter, 3 qos });
-message!(StoredSession { 1 subscriptions });
+message!(Subscription { 1 kind, 2 filter, 3 qos, 4 identifier });
+message!(StoredSession { 1 subscriptions, 2 expiry_seconds });

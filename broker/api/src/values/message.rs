@@ -26,7 +26,7 @@ names!(AuthScope { 1 Hub, 2 Device, 3 Module });
 names!(AuthType { 1 SymmetricKey, 2 Sas, 3 X509 });
 message!(AuthMethod { 1 scope, 2 kind });
 names!(MessageSource {
-    0 Telemetry, 1 TwinChange, 2 DeviceLifecycle, 3 ConnectionState, 4 JobLifecycle
+    0 Telemetry, 1 TwinChange, 2 DeviceLifecycle, 3 ConnectionState, 4 JobLifecycle, 5 FreeTopic
 });
 message!(Origin { 1 device, 2 module, 3 generation, 4 auth as Inline, 6 model_id, 7 source });
 

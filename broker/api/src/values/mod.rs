@@ -14,6 +14,7 @@ mod partition;
 mod provisioning;
 mod registry;
 mod settings;
+mod topics;
 mod twin;
 
 pub use job::JobRow;

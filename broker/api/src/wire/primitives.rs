@@ -61,6 +61,11 @@ impl Delimited for String {
 scalar!(Bytes, "bytes", |bytes, number, out| write_payload(number, bytes, out), |payload| payload
     .bytes());
 
+// Unlike `Bytes`, it does not keep the buffer from which it was decoded.
+scalar!(Box<[u8]>, "bytes", |bytes, number, out| write_payload(number, bytes, out), |payload| {
+    payload.slice().map(Box::from)
+});
+
 fn write_payload(number: u32, bytes: &[u8], out: &mut Vec<u8>) {
     // With room for the following fields, the buffer does not grow again and copy the payload.
     if bytes.len() > BUFFER_BYTES / 2 {
@@ -80,7 +85,7 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(u8: "uint8", u32: "uint32", u64: "uint64", usize: "uint64", i32: "int32", i64: "int64");
+numbers!(u8: "uint8", u16: "uint16", u32: "uint32", u64: "uint64", usize: "uint64", i32: "int32", i64: "int64");
 
 scalar!(bool, "bool", |value, number, out| write_number(number, (*value).into(), out), |payload| {
     Ok(payload.number()? != 0)

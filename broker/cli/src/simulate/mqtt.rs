@@ -3,12 +3,13 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use ironhub_client::Stream;
 use ironhub_client::sas::TOKEN_TIME;
 use ironhub_wire::mqtt::client::{self, ConnectOptions, HubPacket, next_packet};
-use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
-use ironhub_wire::mqtt::{encode, percent};
+use ironhub_wire::mqtt::encode::{Encoder, Outgoing};
+use ironhub_wire::mqtt::packet::{AckKind, Delivery, PacketId, QoS};
+use ironhub_wire::mqtt::percent;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -170,9 +171,10 @@ impl Mqtt {
         body: &[u8],
     ) -> Result<(), Failure> {
         let mut out = BytesMut::with_capacity(topic.len() + body.len() + 16);
-        encode::publish_header(&mut out, topic, delivery, is_retry, false, body.len())
+        Encoder::default()
+            .publish(&mut out, Outgoing { dup: is_retry, ..Outgoing::new(topic, delivery, body) })
             .map_err(|error| Failure::Final(error.to_string()))?;
-        out.put_slice(body);
+
         self.write(&out).await
     }
 
@@ -253,7 +255,7 @@ impl Transport for Mqtt {
             Action::Complete { ticket, id } => {
                 if let Some(packet) = acknowledged_by(&ticket) {
                     let mut out = BytesMut::new();
-                    encode::puback(&mut out, packet);
+                    Encoder::default().ack(&mut out, AckKind::Puback.of(packet));
                     self.write(&out).await?;
                 }
                 self.ready.push_back(HubEvent::Completed { id });

@@ -115,7 +115,7 @@ function traceView(trace) {
         step(
           clock(time, 9),
           "good",
-          scope === false && message ? "Created by the hub" : "Received",
+          scope === false && message && message.source !== "MqttBrokerMessages" ? "Created by the hub" : "Received",
           h(
             "p",
             message

@@ -21,6 +21,7 @@ const PLACES = {
   EndpointFailing: endpoint,
   EndpointPaused: endpoint,
   MessagesDropped: endpoint,
+  TopicMessagesDropped: () => ["drops", address("topics", { tab: "refusals" })],
   LoginsRefused: troubles,
   TelemetryRefused: troubles,
   DevicesRateLimited: () => ["senders", address("devices", { tab: "senders" })],

@@ -8,6 +8,7 @@ import { findNamed, isSame, readRouting } from "./destinations.js";
 
 export const SOURCES = {
   DeviceMessages: "Messages from devices",
+  MqttBrokerMessages: "Messages on free topics",
   TwinChangeEvents: "Twin changes",
   DeviceLifecycleEvents: "Created and deleted devices",
   DeviceConnectionStateEvents: "Connects and disconnects",
@@ -18,6 +19,7 @@ const ENRICHMENT_COMMAND = "ironhub route set routing.json";
 
 /** The fate of the messages that a route no longer selects. @param {any} routing @param {any} route */
 function describeRest({ fallbackRoute }, { source }) {
+  if (source === "MqttBrokerMessages") return "Subscribers of their topics still get them.";
   const isCaught = source === "DeviceMessages" && fallbackRoute.isEnabled;
   return `Those that match no other route ${isCaught ? "go to the event log events" : "are acknowledged and dropped"}.`;
 }

@@ -129,6 +129,20 @@ export async function readRows(method, url, { size, next, ...options }) {
   return { rows, next };
 }
 
+/**
+ * The same for a list whose pages have a fixed size, and start `after` the key of a row.
+ * @param {string} url @param {(row: any) => string} keyOf @param {Parameters<typeof readPage>[2]} options
+ */
+export async function readAfter(url, keyOf, { size, next, query, signal }) {
+  const rows = [];
+  do {
+    const page = await call("GET", url, { query: { ...query, after: next }, signal });
+    rows.push(...page.value);
+    next = page.next;
+  } while (next && rows.length < size);
+  return { rows: rows.slice(0, size), next: rows.length > size ? keyOf(rows[size - 1]) : next };
+}
+
 /** Returns null if the record does not exist. @param {string} url @param {AbortSignal} signal */
 export function readOptional(url, signal) {
   return call("GET", url, { signal }).catch((error) => (error.status === 404 ? null : Promise.reject(error)));

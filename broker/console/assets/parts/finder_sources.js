@@ -42,6 +42,12 @@ export const SOURCES = [
     result: (id) => ({ label: visible(id), href: address("kafka-group", { id }) }),
   },
   {
+    note: "account",
+    role: "viewer",
+    list: async (signal) => (await call("GET", "/accounts", { signal })).value,
+    result: ({ name }) => ({ label: name, href: address("account", { id: name }) }),
+  },
+  {
     note: "route",
     role: "owner",
     list: async (signal) => (await call("GET", "/routing", { signal })).routes,

@@ -2,12 +2,13 @@
 
 import { call, readRows } from "./api.js";
 import { button, whenLoaded } from "./controls.js";
-import { number } from "./format.js";
+import { hasWords, number } from "./format.js";
 import { h } from "./render.js";
 import { redraw } from "./state.js";
 
 const PAGE_ROWS = 25;
 const RELOAD_SECONDS = 5;
+const FOUND_ROWS_MAX = 100;
 
 /**
  * Keeps one page of a list current. The list must continue with the header `x-ms-continuation`.
@@ -87,5 +88,30 @@ export function pagedRows(visit, read, seconds = RELOAD_SECONDS) {
         const isFirst = page.starts.length === 1;
         return [(isFirst || page.rows.length > 0) && rowsView(page.rows), (!isFirst || page.next) && pagerView(page)];
       }),
+  };
+}
+
+/**
+ * A list that the hub sends as a whole. The page shows its start, and a field to search the rest.
+ * @param {string} label @param {(row: any) => string[]} wordsOf
+ */
+export function searchedList(label, wordsOf) {
+  let search = "";
+  const oninput = (/** @type {any} */ event) => {
+    search = event.target.value;
+    redraw();
+  };
+  return {
+    field: () => h("input", { type: "search", value: search, oninput, "aria-label": label, placeholder: "Search" }),
+    /** @param {any[]} rows @param {(rows: any[]) => any} rowsView */
+    view: (rows, rowsView) => {
+      const found = search ? rows.filter((row) => hasWords(wordsOf(row).join(" "), search)) : rows;
+      if (search && !found.length) return h("p.empty", "Nothing matches this search.");
+      const rest = found.length - FOUND_ROWS_MAX;
+      return [
+        rowsView(found.slice(0, FOUND_ROWS_MAX)),
+        rest > 0 && h("p.pager", `Search to find ${number(rest)} more.`),
+      ];
+    },
   };
 }

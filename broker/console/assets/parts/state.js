@@ -2,6 +2,8 @@
 
 import { queryString } from "./api.js";
 
+/** In the device log and in routed messages, an account is a device whose id starts with this. */
+export const ACCOUNT_PREFIX = "$account:";
 const ROLES = ["viewer", "operator", "owner"];
 /** Time by which a response may be late before its data counts as old. */
 const PATIENCE_MS = 5000;
@@ -49,6 +51,8 @@ export function now() {
 
 /** @param {string} page @param {Record<string, any>} params */
 export function address(page, params = {}) {
+  if (page === "device" && params.id?.startsWith(ACCOUNT_PREFIX))
+    return address("account", { id: params.id.slice(ACCOUNT_PREFIX.length) });
   return `/console/${page}${queryString(params)}`;
 }
 

@@ -28,6 +28,8 @@ pub struct Subscription {
     pub filter: String,
     /// The granted QoS: 0 or 1.
     pub qos: u8,
+    /// The Subscription Identifier of MQTT 5, or 0. Since version 0.2.
+    pub identifier: u32,
 }
 
 /// The state of a session with clean session 0.
@@ -35,6 +37,8 @@ pub struct Subscription {
 pub struct StoredSession {
     /// At most [`SUBSCRIPTIONS_MAX`](crate::limits::SUBSCRIPTIONS_MAX).
     pub subscriptions: Vec<Subscription>,
+    /// The Session Expiry Interval of MQTT 5. Sessions of MQTT 3.1.1 do not expire. Since version 0.2.
+    pub expiry_seconds: Option<u32>,
 }
 
 impl StoredSession {

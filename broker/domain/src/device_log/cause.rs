@@ -91,7 +91,13 @@ causes! {
     InvalidUserName "invalid_user_name": "the user name or client id is invalid",
         "Use the user name HOST/ID/?api-version=2021-04-12 with MQTT, and ID@sas.HUB with AMQP.";
     MqttVersion "mqtt_version": "the MQTT version is not supported",
-        "Set the client to MQTT 3.1.1 (mosquitto: -V mqttv311).";
+        "Set the client to MQTT 3.1.1 or 5 (mosquitto: -V mqttv311). Provisioning needs 3.1.1.";
+    WrongPassword "wrong_password": "the account does not exist, or its password is wrong",
+        "Check the user name with `ironhub account list`, and set the password with `ironhub account update`.";
+    TopicNotAllowed "topic_not_allowed": "no rule allows the topic",
+        "See the rules with `ironhub topic check`, and add one with `ironhub topic allow`.";
+    QueueFull "queue_full": "the oldest messages for a subscriber were dropped",
+        "Let the client read faster, delete its session, or raise the limit (docs/features/topics.md).";
     Qos2 "qos_2": "QoS 2 is not supported",
         "Publish with QoS 0 or 1.";
     UnknownTopic "unknown_topic": "unknown topic",

@@ -52,6 +52,8 @@ pub enum Event {
     ConnectionRefused,
     /// The hub has not stored a message.
     MessageRefused,
+    /// A subscriber will not get a message.
+    MessageDropped,
     /// The hub makes the device wait.
     MessageDelayed,
     /// The hub has refused something other than telemetry, such as a subscription or a twin update.
@@ -66,6 +68,7 @@ impl Event {
             Self::Disconnected => "disconnected",
             Self::ConnectionRefused => "connection_refused",
             Self::MessageRefused => "message_refused",
+            Self::MessageDropped => "message_dropped",
             Self::MessageDelayed => "message_delayed",
             Self::RequestRefused => "request_refused",
         }

@@ -13,15 +13,18 @@ pub enum MessageSource {
     ConnectionState,
     /// The status of a job changed.
     JobLifecycle,
+    /// A message on a [free topic](crate::topics). Since version 0.2.
+    FreeTopic,
 }
 
 impl MessageSource {
-    pub const ALL: [Self; 5] = [
+    pub const ALL: [Self; 6] = [
         Self::Telemetry,
         Self::TwinChange,
         Self::DeviceLifecycle,
         Self::ConnectionState,
         Self::JobLifecycle,
+        Self::FreeTopic,
     ];
 
     /// `iothub-message-source`
@@ -32,13 +35,14 @@ impl MessageSource {
             Self::DeviceLifecycle => "deviceLifecycleEvents",
             Self::ConnectionState => "deviceConnectionStateEvents",
             Self::JobLifecycle => "deviceJobLifecycleEvents",
+            Self::FreeTopic => "mqttBrokerMessages",
         }
     }
 
     /// `iothub-message-schema`; empty for telemetry.
     pub const fn schema(self) -> &'static str {
         match self {
-            Self::Telemetry => "",
+            Self::Telemetry | Self::FreeTopic => "",
             Self::TwinChange => "twinChangeNotification",
             Self::DeviceLifecycle => "deviceLifecycleNotification",
             Self::ConnectionState => "deviceConnectionStateNotification",

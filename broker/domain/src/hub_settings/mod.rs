@@ -20,6 +20,7 @@ use crate::device::rate_limit::Volume;
 use crate::limits::{
     METHOD_PAYLOAD_BYTES_MAX, METHOD_PAYLOAD_BYTES_MAX_CLASSIC, PARTITIONS_DEFAULT, TwinLimits,
 };
+use crate::topics::TopicSettings;
 
 pub use notices::NoticeSettings;
 pub use provisioning::ProvisioningSettings;
@@ -44,6 +45,18 @@ pub struct HubSettings {
     pub indexed_tags: Vec<String>,
     /// `mqtt.sas_grace_seconds`: time until an MQTT session with an expired token is closed (device-protocols.md 1.6).
     pub mqtt_sas_grace_seconds: u64,
+    /// `mqtt.receive_maximum`: unacknowledged messages that an MQTT 5 client may send.
+    pub mqtt_receive_maximum: u16,
+    /// `mqtt.max_packet_bytes`: for clients that may use free topics.
+    pub mqtt_packet_bytes_max: u32,
+    /// `mqtt.max_keep_alive_seconds`: MQTT 5 clients with a longer keep alive, or none, must use this one.
+    pub mqtt_keep_alive_seconds_max: u16,
+    /// `mqtt.max_session_expiry_seconds`: also the expiry of MQTT 3.1.1 sessions on free topics.
+    pub mqtt_session_seconds_max: u32,
+    /// `mqtt.anonymous_account`: the account of clients without a login on the loopback interface. Empty for none.
+    pub mqtt_anonymous_account: String,
+    /// `topics.…`: the limits of free topics.
+    pub topics: TopicSettings,
     /// `amqp.sas_grace_seconds`: time until the AMQP links of a device with an expired token are detached.
     pub amqp_sas_grace_seconds: u64,
     /// `kafka.headers`: the encoding of header values for Kafka clients.
@@ -98,6 +111,12 @@ impl Default for HubSettings {
             events_lag_seconds_max: 120,
             indexed_tags: Vec::new(),
             mqtt_sas_grace_seconds: 600,
+            mqtt_receive_maximum: 1024,
+            mqtt_packet_bytes_max: 1 << 20,
+            mqtt_keep_alive_seconds_max: 1177,
+            mqtt_session_seconds_max: 7 * 24 * 3600,
+            mqtt_anonymous_account: String::new(),
+            topics: TopicSettings::default(),
             amqp_sas_grace_seconds: 600,
             kafka_headers: HeaderEncoding::Amqp,
             kafka_advertise_port: None,

@@ -66,45 +66,114 @@ pub const SETTINGS: &[Setting] = &[
         Rule::Number(0..=u64::MAX),
         "maximum size of the events in each partition, in bytes"
     ),
-    Setting {
-        since: ClusterVersion::V0_2,
-        ..setting!(
-            "events.max_lag_seconds",
-            events_lag_seconds_max,
-            Rule::Number(1..=*RETENTION_HOURS.end() * 3600),
-            "lag of a consumer group above which the hub reports a problem, in seconds"
-        )
-    },
+    since_v0_2(setting!(
+        "events.max_lag_seconds",
+        events_lag_seconds_max,
+        Rule::Number(1..=*RETENTION_HOURS.end() * 3600),
+        "lag of a consumer group above which the hub reports a problem, in seconds"
+    )),
     setting!(
         "mqtt.sas_grace_seconds",
         mqtt_sas_grace_seconds,
         Rule::Number(0..=u64::MAX),
         "time until an MQTT connection with an expired token is closed, in seconds"
     ),
+    since_v0_2(setting!(
+        "mqtt.receive_maximum",
+        mqtt_receive_maximum,
+        Rule::Number(1..=65_535),
+        "maximum number of unacknowledged messages from an MQTT 5 client"
+    )),
+    since_v0_2(setting!(
+        "mqtt.max_packet_bytes",
+        mqtt_packet_bytes_max,
+        Rule::Number(1024..=2_000_000),
+        "maximum size of a packet on free topics, in bytes"
+    )),
+    since_v0_2(setting!(
+        "mqtt.max_keep_alive_seconds",
+        mqtt_keep_alive_seconds_max,
+        Rule::Number(1..=1177),
+        "longest keep alive of MQTT 5 clients, in seconds"
+    )),
+    since_v0_2(setting!(
+        "mqtt.max_session_expiry_seconds",
+        mqtt_session_seconds_max,
+        Rule::Number(1..=u32::MAX as u64),
+        "longest time for which the session of an offline client stays, in seconds"
+    )),
+    since_v0_2(setting!(
+        "mqtt.anonymous_account",
+        mqtt_anonymous_account,
+        Rule::Text,
+        "account of clients without a login on a plain listener on the loopback interface, for test suites"
+    )),
+    since_v0_2(setting!(
+        "topics.max_sessions",
+        topics.sessions_max,
+        Rule::Number(1..=65_536),
+        "maximum number of sessions of one account in each partition"
+    )),
+    since_v0_2(setting!(
+        "topics.max_subscriptions",
+        topics.subscriptions_max,
+        Rule::Number(1..=50_000),
+        "maximum number of subscriptions in one session of an account"
+    )),
+    since_v0_2(setting!(
+        "topics.max_offline_messages",
+        topics.offline_messages_max,
+        Rule::Number(1..=1_000_000),
+        "maximum number of messages that wait for an offline session"
+    )),
+    since_v0_2(setting!(
+        "topics.max_online_messages",
+        topics.online_messages_max,
+        Rule::Number(10..=1_000_000),
+        "maximum number of messages that wait for a connected client"
+    )),
+    since_v0_2(setting!(
+        "topics.max_queued_bytes",
+        topics.queued_bytes_max,
+        Rule::Number(4 << 20..=u64::MAX),
+        "maximum size of the messages that wait for sessions in each partition, in bytes"
+    )),
+    since_v0_2(setting!(
+        "topics.max_retained_messages",
+        topics.retained_max,
+        Rule::Number(0..=u64::MAX),
+        "maximum number of retained messages"
+    )),
+    since_v0_2(setting!(
+        "topics.max_retained_per_account",
+        topics.account_retained_max,
+        Rule::Number(0..=u64::MAX),
+        "maximum number of retained messages of one account"
+    )),
+    since_v0_2(setting!(
+        "topics.max_retained_bytes",
+        topics.retained_bytes_max,
+        Rule::Number(0..=u64::MAX),
+        "maximum size of all retained messages, in bytes; one account may use half of it"
+    )),
     setting!(
         "amqp.sas_grace_seconds",
         amqp_sas_grace_seconds,
         Rule::Number(0..=u64::MAX),
         "time until the AMQP links of a device with an expired token are detached, in seconds"
     ),
-    Setting {
-        since: ClusterVersion::V0_2,
-        ..setting!(
-            "kafka.headers",
-            kafka_headers,
-            Rule::OneOf(&["amqp", "text"]),
-            "encoding of the header values that Kafka clients get"
-        )
-    },
-    Setting {
-        since: ClusterVersion::V0_2,
-        ..setting!(
-            "kafka.advertise_port",
-            kafka_advertise_port,
-            Rule::Number(1..=u16::MAX as u64),
-            "port to which Kafka clients connect, if it differs from that of the listener"
-        )
-    },
+    since_v0_2(setting!(
+        "kafka.headers",
+        kafka_headers,
+        Rule::OneOf(&["amqp", "text"]),
+        "encoding of the header values that Kafka clients get"
+    )),
+    since_v0_2(setting!(
+        "kafka.advertise_port",
+        kafka_advertise_port,
+        Rule::Number(1..=u16::MAX as u64),
+        "port to which Kafka clients connect, if it differs from that of the listener"
+    )),
     setting!(
         "cluster.replace_after_seconds",
         replace_after_seconds,
@@ -227,24 +296,18 @@ pub const SETTINGS: &[Setting] = &[
         Rule::OneOf(&["default", "classic"]),
         "size limits of twins and direct methods"
     ),
-    Setting {
-        since: ClusterVersion::V0_2,
-        ..setting!(
-            "limits.device_messages_per_minute",
-            device_rate.messages,
-            Rule::Number(0..=1_000_000_000),
-            "maximum number of messages that each device may send per minute; 0 is unlimited"
-        )
-    },
-    Setting {
-        since: ClusterVersion::V0_2,
-        ..setting!(
-            "limits.device_bytes_per_minute",
-            device_rate.bytes,
-            Rule::Number(0..=1_000_000_000_000),
-            "maximum size of the messages that each device may send per minute, in bytes; 0 is unlimited"
-        )
-    },
+    since_v0_2(setting!(
+        "limits.device_messages_per_minute",
+        device_rate.messages,
+        Rule::Number(0..=1_000_000_000),
+        "maximum number of messages that each device may send per minute; 0 is unlimited"
+    )),
+    since_v0_2(setting!(
+        "limits.device_bytes_per_minute",
+        device_rate.bytes,
+        Rule::Number(0..=1_000_000_000_000),
+        "maximum size of the messages that each device may send per minute, in bytes; 0 is unlimited"
+    )),
     setting!(
         "fault_injection",
         fault_injection,
@@ -280,3 +343,7 @@ pub const SETTINGS: &[Setting] = &[
     ),
     setting!("console.oidc.owners", oidc.owners, Rule::Names, "groups with the role owner"),
 ];
+
+const fn since_v0_2(setting: Setting) -> Setting {
+    Setting { since: ClusterVersion::V0_2, ..setting }
+}

@@ -33,7 +33,7 @@ fn every_setting_can_be_changed_and_restored() {
             Rule::Number(allowed) if setting.read(&default) == *allowed.end() => {
                 json!(allowed.start())
             }
-            Rule::Number(allowed) => json!((*allowed.end()).min(2_000_000)),
+            Rule::Number(allowed) => json!(2_000_000_u64.clamp(*allowed.start(), *allowed.end())),
             Rule::Flag => json!(setting.read(&default) != true),
             Rule::OneOf(texts) => json!(texts[1]),
             Rule::HostName => json!("hub.example.net"),

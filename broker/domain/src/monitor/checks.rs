@@ -265,6 +265,22 @@ pub(super) const CHECKS: &[Check] = &[
         },
     )
     .keep(600),
+    check("TopicMessagesDropped", "`ironhub topic session list` shows the sessions.", |window| {
+        each(window.increases_by("ironhub_topics_dropped_total", "reason"), |reason, _| {
+            matches!(reason, "queue_full" | "partition_full")
+                .then(|| format!("Messages for subscribers were dropped (`{reason}`)"))
+        })
+    })
+    .keep(600),
+    check("TopicsStalled", "Look for a partition without a leader, or a full disk.", |window| {
+        above(
+            window,
+            "ironhub_topics_stalled_partitions",
+            0.0,
+            "Partitions that cannot pass messages on to subscribers: {}",
+        )
+    })
+    .after(20),
     check(
         "ProvisioningFailing",
         "`ironhub enrollment log` shows the cause and its fix.",

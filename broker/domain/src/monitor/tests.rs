@@ -40,6 +40,8 @@ const CAUSES: &[(&str, &str)] = &[
     ("RolloutHalted", "ironhub_rollout_halted{rollout=\"fw\"} 1"),
     ("TelemetryRefused", "ironhub_d2c_refused_total{error=\"busy\"} N"),
     ("MessagesDropped", "ironhub_routing_dropped_total{endpoint=\"alerts\"} N"),
+    ("TopicMessagesDropped", "ironhub_topics_dropped_total{reason=\"queue_full\"} N"),
+    ("TopicsStalled", "ironhub_topics_stalled_partitions 1"),
     ("ProvisioningFailing", "ironhub_provisioning_requests_total{result=\"no_hub\"} N"),
 ];
 

@@ -11,8 +11,8 @@ use crate::limits::PARTITIONS_MAX;
 use crate::time::UnixMs;
 
 /// The hash of a device id, a registration id or a container name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct KeyHash(u64);
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyHash(pub u64);
 
 impl KeyHash {
     /// A number that is spread evenly.
@@ -144,6 +144,11 @@ impl PartitionLayout {
             .filter(move |modulus| parent.exists(*modulus))
             .skip(1)
             .map(move |modulus| Split { parent, modulus })
+    }
+
+    /// The number of splits that a device partition has had.
+    pub fn count_splits(&self, parent: PartitionId) -> usize {
+        self.splits_of(parent).take_while(|split| self.includes(*split)).count()
     }
 
     /// Whether the devices of the child belong to it.

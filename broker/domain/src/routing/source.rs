@@ -11,6 +11,7 @@ impl MessageSource {
             Self::DeviceLifecycle => "DeviceLifecycleEvents",
             Self::ConnectionState => "DeviceConnectionStateEvents",
             Self::JobLifecycle => "DeviceJobLifecycleEvents",
+            Self::FreeTopic => "MqttBrokerMessages",
         }
     }
 

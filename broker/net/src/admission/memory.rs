@@ -31,6 +31,7 @@ const UNCOUNTED_BYTES_MAX: usize = 2 * STEP_BYTES;
 /// The memory of all clients of a node.
 #[derive(Debug)]
 pub struct ClientMemory {
+    all: usize,
     per_identity: usize,
     accounts: Mutex<Accounts>,
     is_low: AtomicBool,
@@ -49,12 +50,18 @@ impl ClientMemory {
     pub fn new(memory_max: u64) -> Self {
         let all = usize::try_from(memory_max).unwrap_or(usize::MAX) / ALL_PART;
         Self {
+            all,
             per_identity: (all / IDENTITY_PART).max(2 * CLIENT_BYTES),
             accounts: Mutex::new(Accounts { limit: all, ..Accounts::default() }),
             is_low: AtomicBool::new(false),
             is_exhausted: AtomicBool::new(false),
             gate: OnceLock::new(),
         }
+    }
+
+    /// The bytes that all clients may use together.
+    pub fn limit(&self) -> usize {
+        self.all
     }
 
     /// The counted memory in bytes.

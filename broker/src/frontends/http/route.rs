@@ -14,10 +14,10 @@ use super::device::{files, messages as device_messages, telemetry};
 use super::errors::{HttpError, RouteError, echo};
 use super::operation::{Access, Matched, Operation};
 use super::service::{
-    backups, bulk, certificates, changes, cluster, configurations, connections, consumer_groups,
-    devices, diagnostics, digital_twins, endpoints, event_logs, feedback, fleet, inspection, jobs,
-    kafka_groups, keys, messages, modules, policies, queries, rollouts, routing, settings, status,
-    storage, transfers, twins,
+    accounts, backups, bulk, certificates, changes, cluster, configurations, connections,
+    consumer_groups, devices, diagnostics, digital_twins, endpoints, event_logs, feedback, fleet,
+    inspection, jobs, kafka_groups, keys, messages, modules, policies, queries, rollouts, routing,
+    settings, status, storage, topics, transfers, twins,
 };
 use super::{edge, openapi, provisioning};
 
@@ -45,6 +45,8 @@ const TABLES: &[&[Operation]] = &[
     consumer_groups::OPERATIONS,
     event_logs::OPERATIONS,
     kafka_groups::OPERATIONS,
+    accounts::OPERATIONS,
+    topics::OPERATIONS,
     routing::OPERATIONS,
     endpoints::OPERATIONS,
     settings::OPERATIONS,

@@ -5,7 +5,7 @@ use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::C2D_SHORT_NUMBERS;
 use ironhub_domain::time::UnixMs;
 use ironhub_wire::mqtt::device_topic::C2dTopic;
-use ironhub_wire::mqtt::encode;
+use ironhub_wire::mqtt::encode::Outgoing;
 use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
 
 use super::write_buffer::WriteBuffer;
@@ -26,6 +26,8 @@ struct Sent {
 #[derive(Default)]
 pub(super) struct C2dWindow {
     sent: Vec<Sent>,
+    /// Messages of free topics have used up the Receive Maximum.
+    postponed: Box<[Locked]>,
     /// Number of messages that need no PUBACK any more, but whose settlement is not stored yet.
     settling: u32,
     /// Whether the device actor has received its initial credit. Each settlement returns credit.
@@ -39,7 +41,7 @@ pub(super) enum WriteOutcome {
     AwaitsPuback,
     /// QoS 0: the message is complete.
     Complete,
-    /// The properties do not fit into an MQTT topic.
+    /// The properties do not fit into an MQTT topic, or the packet exceeds the maximum of the client.
     TooLarge,
 }
 
@@ -51,7 +53,7 @@ impl C2dWindow {
         &mut self,
         message: &Locked,
         identity: &IdentityId,
-        qos: QoS,
+        (qos, properties): (QoS, Vec<u8>),
         write_buffer: &mut WriteBuffer,
     ) -> WriteOutcome {
         if let Some(sent) = self.sent.iter_mut().find(|sent| sent.sequence == message.sequence) {
@@ -67,13 +69,16 @@ impl C2dWindow {
             },
         };
         let body = &message.message.body;
-        let out = write_buffer.end();
         let dup = message.sent_before && delivery != Delivery::AtMostOnce;
-        if let Err(error) = encode::publish_header(out, &topic, delivery, dup, false, body.len()) {
+        if let Err(error) = write_buffer.publish(Outgoing {
+            dup,
+            properties: &properties,
+            ..Outgoing::new(&topic, delivery, body)
+        }) {
             tracing::debug!(%error, "cloud-to-device message too large for MQTT");
             return WriteOutcome::TooLarge;
         }
-        out.extend_from_slice(body);
+
         match delivery {
             Delivery::AtLeastOnce(id) => {
                 let sequence = message.sequence;
@@ -83,6 +88,38 @@ impl C2dWindow {
             }
             Delivery::AtMostOnce | Delivery::ExactlyOnce(_) => WriteOutcome::Complete,
         }
+    }
+
+    pub(super) fn unacknowledged(&self) -> usize {
+        self.sent.len()
+    }
+
+    /// Returns the message if it may be written while at most `window` are unacknowledged, and otherwise keeps it.
+    pub(super) fn admit(&mut self, message: Locked, window: usize) -> Option<Locked> {
+        if self.sent.len() < window
+            || self.sent.iter().any(|sent| sent.sequence == message.sequence)
+        {
+            return Some(message);
+        }
+        match self.postponed.iter_mut().find(|known| known.sequence == message.sequence) {
+            Some(known) => *known = message,
+            None => {
+                self.postponed =
+                    std::mem::take(&mut self.postponed).into_iter().chain([message]).collect()
+            }
+        }
+        None
+    }
+
+    #[inline]
+    pub(super) fn take_postponed(&mut self, window: usize) -> Option<Locked> {
+        if self.postponed.is_empty() || self.sent.len() >= window {
+            return None;
+        }
+        let mut all = std::mem::take(&mut self.postponed).into_iter();
+        let first = all.next();
+        self.postponed = all.collect();
+        first
     }
 
     /// Handles a PUBACK. Returns the lock of the message. PUBACKs may arrive in any order, and unknown ones are ignored.
@@ -164,7 +201,12 @@ mod tests {
     fn sent(c2d_window: &mut C2dWindow, message: &Locked) -> (u16, bool) {
         let mut write_buffer = WriteBuffer::default();
         assert_eq!(
-            c2d_window.write(message, &identity(), QoS::AtLeastOnce, &mut write_buffer),
+            c2d_window.write(
+                message,
+                &identity(),
+                (QoS::AtLeastOnce, Vec::new()),
+                &mut write_buffer
+            ),
             WriteOutcome::AwaitsPuback
         );
         let packet = write_buffer.end().clone();
@@ -196,7 +238,12 @@ mod tests {
         let again = Locked { sent_before: true, ..locked(7, 2) };
         assert_eq!(sent(&mut C2dWindow::default(), &again), (7, true));
         let mut write_buffer = WriteBuffer::default();
-        C2dWindow::default().write(&again, &identity(), QoS::AtMostOnce, &mut write_buffer);
+        C2dWindow::default().write(
+            &again,
+            &identity(),
+            (QoS::AtMostOnce, Vec::new()),
+            &mut write_buffer,
+        );
         assert_eq!(write_buffer.end()[0], 0x30, "DUP is 0 at QoS 0 (MQTT 3.1.1 3.3.1.1)");
     }
 
@@ -205,8 +252,12 @@ mod tests {
         let mut c2d_window = C2dWindow::default();
         assert_eq!(sent(&mut c2d_window, &locked(7, 1)), (7, false));
         let mut write_buffer = WriteBuffer::default();
-        let outcome =
-            c2d_window.write(&locked(7, 2), &identity(), QoS::AtLeastOnce, &mut write_buffer);
+        let outcome = c2d_window.write(
+            &locked(7, 2),
+            &identity(),
+            (QoS::AtLeastOnce, Vec::new()),
+            &mut write_buffer,
+        );
         assert_eq!(outcome, WriteOutcome::AwaitsPuback);
         assert!(write_buffer.end().is_empty());
         let ack = c2d_window.acknowledge(PacketId::new(7).unwrap());
@@ -240,8 +291,9 @@ mod tests {
         let mut c2d_window = C2dWindow::default();
         let mut write_buffer = WriteBuffer::default();
         let mut message = locked(1, 1);
-        let mut write =
-            |message: &Locked, qos| c2d_window.write(message, &identity(), qos, &mut write_buffer);
+        let mut write = |message: &Locked, qos| {
+            c2d_window.write(message, &identity(), (qos, Vec::new()), &mut write_buffer)
+        };
         assert_eq!(write(&message, QoS::AtMostOnce), WriteOutcome::Complete);
         let value = Some("/".repeat(30_000));
         message.message.properties = vec![AppProperty { name: "k".into(), value }];

@@ -5,14 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_api::requests::device::Authenticate;
+use ironhub_api::requests::topics::HasTopicSession;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::is_same_host;
 use ironhub_domain::device_log::may_be_secret;
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
-use ironhub_wire::mqtt::decode::decode;
-use ironhub_wire::mqtt::encode::{self, ConnackCode};
+use ironhub_domain::topics::{EndReason, Owner, TopicAction};
+use ironhub_domain::version::ClusterVersion;
+use ironhub_wire::mqtt::decode::{DecodeError, claimed_version, decode};
+use ironhub_wire::mqtt::encode::Encoder;
 use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, PACKET_BYTES_MAX, next_frame};
-use ironhub_wire::mqtt::packet::{Connect, Packet, UnsupportedVersion};
+use ironhub_wire::mqtt::packet::{Connect, Packet, QoS, Version};
+use ironhub_wire::mqtt::properties::Property;
+use ironhub_wire::mqtt::reason::ReasonCode;
 use ironhub_wire::mqtt::username::{self, Username, UsernameError};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
@@ -23,14 +28,15 @@ use super::errors::{Cause, connack_code};
 use super::provisioning::{self, Applicant};
 use super::read_buffer::ReadBuffer;
 use super::renewal::Renewer;
-use super::session::MqttSession;
+use super::session::{DevicePart, MqttSession};
+use super::terms::{Reach, Terms};
+use super::topics::{self, Claim, FreeTopics};
 use super::write_buffer::WriteBuffer;
-use super::{MqttContext, d2c_message, metrics, reports};
+use super::{MqttContext, account, d2c_message, metrics, reports};
 use crate::clock;
 use crate::device_log::Cause as LogCause;
 use crate::frontends::session::Inbox;
 use crate::net::{Peer, turns};
-use crate::router::DeviceSession;
 use crate::router::request::{ConnectRequest, Credentials, SessionStart};
 
 /// Time limit for sending a refusal.
@@ -42,14 +48,14 @@ pub(super) enum Refusal {
     /// Sent to the client as a CONNACK.
     #[error("CONNECT refused with code {}: {why}", metrics::code_label(*.code))]
     Code {
-        code: ConnackCode,
+        code: ReasonCode,
         why: String,
         /// `None` if the leader has written the refusal to the device log.
         cause: Option<LogCause>,
     },
-    /// Sent to the client as a CONNACK of MQTT 5.
-    #[error("MQTT 5 is not supported")]
-    Version5,
+    /// Only a client of MQTT 5 gets a CONNACK.
+    #[error("{0}")]
+    Malformed(#[from] DecodeError),
     /// Not an MQTT CONNECT, so there is no reply.
     #[error("{0}")]
     NotMqtt(String),
@@ -67,8 +73,7 @@ impl Refusal {
     pub(super) fn label(&self) -> &'static str {
         match self {
             Self::Code { code, .. } => metrics::code_label(*code),
-            Self::Version5 => "version5",
-            Self::NotMqtt(_) => "malformed",
+            Self::Malformed(_) | Self::NotMqtt(_) => "malformed",
             Self::Slow => "slow",
             Self::EndOfStream => "end_of_stream",
             Self::Draining => "draining",
@@ -76,8 +81,12 @@ impl Refusal {
         }
     }
 
+    pub(super) fn new(code: ReasonCode, cause: LogCause, why: impl ToString) -> Self {
+        Self::Code { code, why: why.to_string(), cause: Some(cause) }
+    }
+
     fn not_authorized(cause: LogCause, why: impl ToString) -> Self {
-        Self::Code { code: ConnackCode::NotAuthorized, why: why.to_string(), cause: Some(cause) }
+        Self::new(ReasonCode::NOT_AUTHORIZED, cause, why)
     }
 
     fn invalid_name(why: impl ToString) -> Self {
@@ -100,16 +109,36 @@ impl Refusal {
     }
 
     fn version(level: u8) -> Self {
-        let why = format!("unsupported protocol level {level}");
-        Self::Code {
-            code: ConnackCode::UnacceptableProtocol,
-            why,
-            cause: Some(LogCause::MqttVersion),
-        }
+        Self::new(
+            ReasonCode::UNSUPPORTED_VERSION,
+            LogCause::MqttVersion,
+            format!("unsupported protocol level {level}"),
+        )
     }
 
     fn hub(error: &HubError) -> Self {
         Self::Code { code: connack_code(error), why: error.to_string(), cause: None }
+    }
+}
+
+/// For errors that no leader has written to the device log. Home Assistant stops retrying after "not authorized".
+impl From<HubError> for Refusal {
+    fn from(error: HubError) -> Self {
+        Self::new(ReasonCode::UNAVAILABLE, (&error).into(), error)
+    }
+}
+
+/// For a will or a session on free topics.
+impl From<Cause> for Refusal {
+    fn from(cause: Cause) -> Self {
+        let (code, why) = match &cause {
+            Cause::Topics(EndReason::NotAllowed | EndReason::OverQuota) => {
+                (cause.disconnect_code(), cause.to_string())
+            }
+            Cause::Topics(_) => (None, cause.to_string()),
+            _ => (cause.disconnect_code(), format!("will: {cause}")),
+        };
+        Self::new(code.unwrap_or(ReasonCode::UNAVAILABLE), reports::classify(&cause), why)
     }
 }
 
@@ -125,15 +154,18 @@ where
 {
     let mut read_buffer = ReadBuffer::default();
     let first = wait_for_connect(&mut stream, &mut read_buffer, &context).await;
-    if let Some(applicant) =
-        first.as_ref().ok().and_then(|packet| Applicant::read(packet, &peer, &context))
-    {
+    let version = first.as_ref().map(claimed_version).unwrap_or_default();
+    let mut applicant =
+        first.as_ref().ok().and_then(|packet| Applicant::read(packet, &peer, &context));
+    if let Some(applicant) = applicant.take_if(|_| version == Version::V311) {
         // It is a part of the thread's read buffer.
         drop(first);
         Box::pin(provisioning::serve(stream, read_buffer, applicant, &peer, &context)).await;
         return Ok(None);
     }
     let (frame, opened) = match first {
+        // As in Azure, provisioning has no MQTT 5.
+        Ok(frame) if applicant.is_some() => (Some(frame), Err(Refusal::version(5))),
         Ok(frame) => {
             let client_end = wait_for_end(&mut stream, &mut read_buffer);
             (Some(frame.clone()), handshake(&frame, &peer, &context, client_end).await)
@@ -141,13 +173,9 @@ where
         Err(refusal) => (None, Err(refusal)),
     };
     match opened {
-        Ok(parts) => {
-            let mut write_buffer = WriteBuffer::default();
-            encode::connack(write_buffer.end(), ConnackCode::Accepted, parts.session_present);
-            Ok(Some(Box::new(MqttSession::new(stream, &peer, read_buffer, write_buffer, parts))))
-        }
+        Ok(parts) => Ok(Some(Box::new(MqttSession::new(stream, &peer, read_buffer, parts)))),
         Err(refusal) => {
-            send_refusal(stream, &refusal).await;
+            send_refusal(stream, &refusal, version).await;
             // After the reply, whose time must not reveal whether the device exists.
             reports::record_refusal(&refusal, frame.as_ref(), peer.client(), &context.router);
             Err(refusal)
@@ -157,14 +185,12 @@ where
 
 /// The parts from which a session is created.
 pub(super) struct SessionParts {
-    pub(super) identity: IdentityId,
-    pub(super) will: Option<Box<ironhub_domain::event::D2cMessage>>,
-    pub(super) device: DeviceSession,
-    pub(super) inbox: Arc<Inbox>,
+    /// With the CONNACK.
+    pub(super) write_buffer: WriteBuffer,
     pub(super) deadlines: Deadlines,
-    pub(super) downlink: Downlink,
-    pub(super) session_present: bool,
-    pub(super) fault_injection: bool,
+    pub(super) terms: Terms,
+    pub(super) device: Option<DevicePart>,
+    pub(super) topics: FreeTopics,
 }
 
 async fn wait_for_connect<S>(
@@ -202,18 +228,54 @@ where
 async fn handshake(
     frame: &Frame,
     peer: &Peer,
-    context: &MqttContext,
+    context: &Arc<MqttContext>,
     client_end: impl Future<Output = ()>,
 ) -> Result<SessionParts, Refusal> {
-    match decode(frame) {
-        Ok(Packet::Connect(connect)) => log_in(&connect, peer, context, client_end).await,
-        Ok(Packet::ConnectV31(connect)) => Err(refuse_version_31(&connect, peer, context).await),
-        Ok(Packet::UnsupportedVersion(UnsupportedVersion::Five)) => Err(Refusal::Version5),
-        Ok(Packet::UnsupportedVersion(UnsupportedVersion::Level(level))) => {
-            Err(Refusal::version(level))
+    let connect = match decode(frame, Version::default())? {
+        Packet::Connect(connect) => connect,
+        Packet::ConnectV31(connect) => return Err(refuse_version_31(&connect, peer, context).await),
+        Packet::UnsupportedVersion(level) => return Err(Refusal::version(level)),
+        _ => return Err(Refusal::NotMqtt("the first packet must be CONNECT".into())),
+    };
+    if connect.properties.get(Property::AuthenticationMethod).is_some() {
+        let why = "enhanced authentication is not supported; send a user name and a password";
+        return Err(Refusal::new(
+            ReasonCode::BAD_AUTHENTICATION_METHOD,
+            LogCause::InvalidRequest,
+            why,
+        ));
+    }
+    // Outdated accounts or an outdated version must not cause a final refusal.
+    if connect.version == Version::V5 || connect.username.is_none_or(|name| !name.contains('/')) {
+        context.router.wait_for_facts().await?;
+    }
+    if connect.version == Version::V5
+        && let Err(error) = context.router.cluster_version().require(ClusterVersion::V0_2, "MQTT 5")
+    {
+        return Err(Refusal::new(ReasonCode::UNSUPPORTED_VERSION, LogCause::MqttVersion, error));
+    }
+    match account::find_name(&connect, peer, context) {
+        Some(name) => {
+            unless_gone(client_end, Box::pin(account::log_in(name, &connect, peer, context)))
+                .await?
         }
-        Ok(_) => Err(Refusal::NotMqtt("the first packet must be CONNECT".into())),
-        Err(error) => Err(Refusal::NotMqtt(error.to_string())),
+        None => log_in(&connect, peer, context, client_end).await,
+    }
+}
+
+/// A login that its client has given up must not close the next connection of this client.
+async fn unless_gone<T>(
+    client_end: impl Future<Output = ()>,
+    login: impl Future<Output = T>,
+) -> Result<T, Refusal> {
+    let login = async {
+        turns::wait_for_reads().await;
+        login.await
+    };
+    tokio::select! {
+        biased;
+        () = client_end => Err(Refusal::EndOfStream),
+        result = login => Ok(result),
     }
 }
 
@@ -241,6 +303,12 @@ where
 /// After any refusal, some clients retry with MQTT 3.1 and report only the last error to the user. If the credentials
 /// are wrong, this reply must therefore say so.
 async fn refuse_version_31(connect: &Connect<'_>, peer: &Peer, context: &MqttContext) -> Refusal {
+    if let Some(name) = account::find_name(connect, peer, context) {
+        return account::verify(&name, connect, peer, context)
+            .await
+            .err()
+            .unwrap_or(Refusal::version(3));
+    }
     let (_, identity, credentials) = match read(connect, peer, context) {
         Ok(read) => read,
         Err(refusal) => return refusal,
@@ -285,14 +353,14 @@ fn read<'a>(
 async fn log_in(
     connect: &Connect<'_>,
     peer: &Peer,
-    context: &MqttContext,
+    context: &Arc<MqttContext>,
     client_end: impl Future<Output = ()>,
 ) -> Result<SessionParts, Refusal> {
     let (name, identity, credentials) = read(connect, peer, context)?;
     let will =
         match connect.will.as_ref().map(|will| d2c_message::will(will, &identity)).transpose() {
             Ok(will) => will.map(Box::new),
-            // Many devices have a will with a topic of another broker. The hub ignores it.
+            // Many devices have a will with a topic of another broker. The hub ignores it unless a rule allows it.
             Err(Cause::UnknownTopic(_) | Cause::OtherIdentity(_)) => None,
             Err(cause) => {
                 return Err(Refusal::not_authorized(
@@ -310,16 +378,9 @@ async fn log_in(
         protocol: "mqtt",
         sink: inbox.clone(),
     };
-    // A login that its client has given up must not close the next connection of this client.
-    let login = async {
-        turns::wait_for_reads().await;
-        context.router.connect(request).await
-    };
-    let device = tokio::select! {
-        biased;
-        () = client_end => return Err(Refusal::EndOfStream),
-        opened = login => opened.map_err(|error| Refusal::hub(&error))?,
-    };
+    let device = unless_gone(client_end, context.router.connect(request))
+        .await?
+        .map_err(|error| Refusal::hub(&error))?;
     let group = device.info().group;
     peer.login
         .complete_in((&identity).into(), group)
@@ -333,29 +394,69 @@ async fn log_in(
     );
     let expires = device.info().token_expires;
     let settings = context.router.live_settings().load();
+    let has_rules =
+        !context.router.topic_access().grants(&Owner::Device(identity.clone())).is_empty();
+    let terms = Terms::new(connect, if has_rules { Reach::Both } else { Reach::Hub }, &settings);
+    terms.check_connack(connect, connect.client_id)?;
+    if !has_rules
+        && connect.version == Version::V5
+        && connect.will.as_ref().is_some_and(|will| will.qos == QoS::ExactlyOnce)
+    {
+        return Err(Cause::QoS2.into());
+    }
     let deadlines = Deadlines::new(
         Instant::now(),
         clock::now(),
-        connect.keep_alive,
+        terms.keep_alive_seconds,
         expires,
         Duration::from_secs(settings.mqtt_sas_grace_seconds),
     );
     let resumed = device.info().resumed.as_ref();
-    let session_present = resumed.is_some();
-    let mut downlink = Downlink::new(!connect.clean_session, resumed, &identity, Instant::now());
+    let mut session_present = resumed.is_some();
+    let mut downlink = Downlink::new(terms, resumed, &identity, Instant::now());
+    if session_present || terms.expiry_seconds > 0 {
+        downlink.set_expiry(
+            (connect.version == Version::V5).then_some(terms.expiry_seconds),
+            &identity,
+        );
+    }
     downlink.renewer = Renewer::new(&identity, peer, &context.router);
     downlink.report_features(&device);
-    let fault_injection = settings.fault_injection;
-    Ok(SessionParts {
+    let device = DevicePart {
         identity,
-        will,
-        device,
+        session: device,
         inbox,
-        deadlines,
         downlink,
-        session_present,
-        fault_injection,
+        will,
+        fault_injection: settings.fault_injection,
+    };
+    let mut topics = FreeTopics::new(context.clone(), peer.client());
+    if has_rules {
+        session_present |=
+            Box::pin(open_topics(&mut topics, Claim::of_device(&device), terms, connect)).await?;
+    }
+    Ok(SessionParts {
+        write_buffer: terms.accept(connect, connect.client_id, session_present),
+        deadlines,
+        terms,
+        device: Some(device),
+        topics,
     })
+}
+
+/// Opens the session of a device on free topics if it has a stored one, or a will there. Returns whether a session was present.
+async fn open_topics(
+    topics: &mut FreeTopics,
+    claim: Claim,
+    terms: Terms,
+    connect: &Connect<'_>,
+) -> Result<bool, Refusal> {
+    let will = connect.will.as_ref().filter(|will| {
+        topics::allows(topics.router(), &claim.key, TopicAction::Publish, will.topic)
+    });
+    let is_needed =
+        will.is_some() || topics.router().call(HasTopicSession { key: claim.key.clone() }).await?;
+    Ok(is_needed && topics.connect(claim, terms, connect.clean_session, will).await?)
 }
 
 /// Accepts the full host name of the hub or its first label (device-protocols.md 2.1).
@@ -372,14 +473,18 @@ fn check_host(host: &str, hub_host: &str) -> Result<(), Refusal> {
     Err(Refusal::not_authorized(LogCause::WrongHostName, why))
 }
 
-async fn send_refusal<S>(mut stream: S, refusal: &Refusal)
+async fn send_refusal<S>(mut stream: S, refusal: &Refusal, version: Version)
 where
     S: AsyncWrite + Unpin,
 {
     let mut answer = Vec::with_capacity(8);
+    let encoder = Encoder { version, ..Encoder::default() };
     match refusal {
-        Refusal::Code { code, .. } => encode::connack(&mut answer, *code, false),
-        Refusal::Version5 => encode::connack_v5_unsupported(&mut answer),
+        // MQTT 3.1.1 has no code for a violation of the protocol.
+        Refusal::Malformed(_) | Refusal::Code { code: ReasonCode::MALFORMED, .. }
+            if version == Version::V311 => {}
+        Refusal::Code { code, .. } => encoder.connack(&mut answer, *code, false, &[]),
+        Refusal::Malformed(error) => encoder.connack(&mut answer, error.code(), false, &[]),
         Refusal::NotMqtt(_)
         | Refusal::Slow
         | Refusal::EndOfStream

@@ -8,10 +8,14 @@ use ironhub_wire::mqtt::packet::{Publish, Will};
 use ironhub_wire::mqtt::property_bag::{Pair, pairs};
 
 use super::errors::{Cause, shorten};
+use crate::mqtt_properties;
 
 /// Converts a PUBLISH and checks the limits.
 pub(super) fn message(publish: Publish<'_>, identity: &IdentityId) -> Result<D2cMessage, Cause> {
     let mut message = parse_topic(publish.topic, identity)?;
+    if !publish.properties.is_empty() {
+        mqtt_properties::add(publish.properties, &mut message);
+    }
     if publish.retain {
         add(&mut message, "mqtt-retain", "true");
     }
@@ -27,6 +31,7 @@ pub(super) fn message(publish: Publish<'_>, identity: &IdentityId) -> Result<D2c
 /// CONNECT in memory.
 pub(super) fn will(will: &Will<'_>, identity: &IdentityId) -> Result<D2cMessage, Cause> {
     let mut message = parse_topic(will.topic, identity)?;
+    mqtt_properties::add(will.properties, &mut message);
     add(&mut message, "iothub-MessageType", "Will");
     if will.retain {
         add(&mut message, "mqtt-retain", "true");
@@ -99,6 +104,7 @@ fn slot<'a>(system: &'a mut SystemProperties, key: &str) -> Option<&'a mut Optio
 mod tests {
     use ironhub_domain::ids::{DeviceId, ModuleId};
     use ironhub_wire::mqtt::packet::{Delivery, QoS};
+    use ironhub_wire::mqtt::properties::Properties;
 
     use super::*;
 
@@ -112,7 +118,14 @@ mod tests {
 
     fn publish(topic: &str) -> Publish<'_> {
         let delivery = Delivery::AtMostOnce;
-        Publish { dup: false, retain: false, delivery, topic, payload: Bytes::from_static(b"body") }
+        Publish {
+            dup: false,
+            retain: false,
+            delivery,
+            properties: Properties::default(),
+            topic,
+            payload: Bytes::from_static(b"body"),
+        }
     }
 
     /// Formats properties as `name=value`, or `name` if the value is null.
@@ -184,7 +197,8 @@ mod tests {
     fn wills_have_a_message_type() {
         let topic = "devices/d/modules/m/messages/events/a=b/";
         let payload = Bytes::from_static(b"gone");
-        let packet = Will { topic, payload, qos: QoS::AtLeastOnce, retain: true };
+        let properties = Properties::default();
+        let packet = Will { properties, topic, payload, qos: QoS::AtLeastOnce, retain: true };
         let message = will(&packet, &identity("d/m")).unwrap();
         assert_eq!(shown(&message), "a=b iothub-MessageType=Will mqtt-retain=true");
         assert_eq!(message.body, "gone");

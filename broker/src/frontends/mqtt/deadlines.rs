@@ -28,7 +28,7 @@ pub(super) fn silence(keep_alive_seconds: u16) -> Duration {
 
 pub(super) struct Deadlines {
     last_packet: Instant,
-    silence: Duration,
+    silence_ms: u32,
     /// `None` without a token.
     token: Option<Instant>,
     /// A fault that the client requested. Boxed to save memory, because it is rare.
@@ -52,7 +52,12 @@ impl Deadlines {
             let grace = if late.is_zero() { grace } else { grace.max(CLOCK_SKEW) };
             now.checked_add(left.checked_add(grace.saturating_sub(late))?)
         });
-        Self { last_packet: now, silence: silence(keep_alive_seconds), token, fault: None }
+        Self {
+            last_packet: now,
+            silence_ms: silence(keep_alive_seconds).as_millis() as u32,
+            token,
+            fault: None,
+        }
     }
 
     /// Resets the keep alive timeout: a packet has arrived, or the hub starts to read again after a pause.
@@ -74,7 +79,8 @@ impl Deadlines {
 
     /// The earliest deadline. The keep alive timeout does not apply while the hub does not read.
     pub(super) fn due(&self, reading: bool, stalled_since: Option<Instant>) -> Instant {
-        let silence = reading.then(|| self.last_packet + self.silence);
+        let silence =
+            reading.then(|| self.last_packet + Duration::from_millis(self.silence_ms.into()));
         let stall = stalled_since.map(|since| since + STALL_MAX);
         let fault = self.fault.as_ref().map(|fault| fault.0);
         let due = [silence, stall, self.token, fault].into_iter().flatten().min();
@@ -99,7 +105,8 @@ impl Deadlines {
         if stalled_since.is_some_and(|since| since + STALL_MAX <= now) {
             return Some(Cause::WriteStalled);
         }
-        (reading && self.last_packet + self.silence <= now).then_some(Cause::KeepAlive)
+        (reading && self.last_packet + Duration::from_millis(self.silence_ms.into()) <= now)
+            .then_some(Cause::KeepAlive)
     }
 }
 

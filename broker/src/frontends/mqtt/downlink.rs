@@ -10,11 +10,11 @@ use ironhub_domain::c2d::{Delivery as Locked, LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::method::MethodAnswer;
-use ironhub_wire::mqtt::decode::Filters;
 use ironhub_wire::mqtt::device_topic::{
     IothubTopic, desired_properties_topic, method_request_topic,
 };
-use ironhub_wire::mqtt::packet::PacketId;
+use ironhub_wire::mqtt::packet::{Ack, FilterOptions};
+use ironhub_wire::mqtt::reason::ReasonCode;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -22,6 +22,7 @@ use super::c2d_window::{C2dWindow, WINDOW, WriteOutcome};
 use super::renewal::{self, Renewer};
 use super::requests::{Request, Requests, SubscriptionAck, publish_at_most_once};
 use super::subscriptions::Subscriptions;
+use super::terms::Terms;
 use super::write_buffer::WriteBuffer;
 use crate::frontends::session::Inbox;
 use crate::net::{DeliveryTracker, RawSocket};
@@ -45,8 +46,14 @@ pub(super) struct Downlink {
     hold_until: Option<Instant>,
     /// Versions of the desired properties that were sent to the client.
     desired: DeliveryTracker,
-    /// Clean session 0: subscriptions are stored.
+    /// Subscriptions are stored.
     persistent: bool,
+    /// As in [`StoredSession`].
+    expiry_seconds: Option<u32>,
+    /// The subscriptions differ from the stored ones.
+    is_changed: bool,
+    /// The Receive Maximum of the client.
+    send_maximum: u16,
     finishing: bool,
     /// Set if the hub has issued the certificate of the connection.
     pub(super) renewer: Option<Box<Renewer>>,
@@ -55,7 +62,7 @@ pub(super) struct Downlink {
 impl Downlink {
     /// `resumed` is the stored state of a previous connection.
     pub(super) fn new(
-        persistent: bool,
+        terms: Terms,
         resumed: Option<&StoredSession>,
         identity: &IdentityId,
         now: Instant,
@@ -72,7 +79,10 @@ impl Downlink {
             held,
             hold_until,
             desired: DeliveryTracker::default(),
-            persistent,
+            persistent: terms.expiry_seconds > 0,
+            expiry_seconds: resumed.and_then(|stored| stored.expiry_seconds),
+            is_changed: false,
+            send_maximum: terms.send_maximum,
             finishing: false,
             renewer: None,
         }
@@ -99,29 +109,24 @@ impl Downlink {
         again.into_iter().chain(self.hold_until).chain(self.desired.due()).min()
     }
 
-    /// Handles SUBSCRIBE. In persistent sessions, the SUBACK is sent after the subscriptions are stored.
+    /// Stores the session if its expiry changes.
+    pub(super) fn set_expiry(&mut self, seconds: Option<u32>, identity: &IdentityId) {
+        if std::mem::replace(&mut self.expiry_seconds, seconds) != seconds {
+            self.enqueue(Request::Store {
+                session: self.subscriptions.to_stored(identity, seconds),
+            });
+        }
+    }
+
+    /// Handles one filter of a SUBSCRIBE. It takes effect with [`Self::acknowledge`].
     pub(super) fn subscribe(
         &mut self,
-        id: PacketId,
-        filters: Filters<'_>,
+        filter: &str,
+        options: FilterOptions,
         identity: &IdentityId,
-        device: &DeviceSession,
-        write_buffer: &mut WriteBuffer,
-    ) {
-        let before = self.subscriptions.clone();
-        let name = identity.device.as_str();
-        let module = identity.module_name();
-        let mut requested = Subscriptions::default();
-        let codes = filters
-            .map(|(filter, qos)| {
-                requested.add(filter, qos, name, module);
-                let granted = self.subscriptions.add(filter, qos, name, module);
-                if granted.is_none() {
-                    super::reports::record_subscription(filter, identity.clone());
-                }
-                granted
-            })
-            .collect();
+    ) -> ReasonCode {
+        let (before, mut requested) = (self.subscriptions.clone(), Subscriptions::default());
+        requested.add(filter, options.qos, 0, identity);
         let requested = requested.features();
         self.held.c2d &= !requested.c2d;
         self.held.methods &= !requested.methods;
@@ -129,43 +134,31 @@ impl Downlink {
         if self.held == Features::default() {
             self.hold_until = None;
         }
-        let ack = SubscriptionAck::Suback { id, codes };
-        self.apply_subscriptions(&before, ack, identity, device, write_buffer);
+        let code =
+            self.subscriptions.add(filter, options.qos, options.identifier.unwrap_or(0), identity);
+        self.is_changed |= before != self.subscriptions;
+        code
     }
 
-    /// Handles UNSUBSCRIBE.
-    pub(super) fn unsubscribe(
-        &mut self,
-        id: PacketId,
-        filters: Filters<'_>,
-        identity: &IdentityId,
-        device: &DeviceSession,
-        write_buffer: &mut WriteBuffer,
-    ) {
-        let before = self.subscriptions.clone();
-        let name = identity.device.as_str();
-        let module = identity.module_name();
-        filters.for_each(|(filter, _)| self.subscriptions.remove(filter, name, module));
-        self.apply_subscriptions(
-            &before,
-            SubscriptionAck::Unsuback { id },
-            identity,
-            device,
-            write_buffer,
-        );
+    /// The same for an UNSUBSCRIBE. Returns whether the subscription existed.
+    pub(super) fn unsubscribe(&mut self, filter: &str, identity: &IdentityId) -> bool {
+        let existed = self.subscriptions.remove(filter, identity);
+        self.is_changed |= existed;
+        existed
     }
 
-    fn apply_subscriptions(
+    /// Sends a SUBACK or UNSUBACK. In persistent sessions, it waits until the subscriptions are stored.
+    pub(super) fn acknowledge(
         &mut self,
-        before: &Subscriptions,
         ack: SubscriptionAck,
         identity: &IdentityId,
         device: &DeviceSession,
         write_buffer: &mut WriteBuffer,
     ) {
-        if self.persistent && *before != self.subscriptions {
-            let session = self.subscriptions.to_stored(identity);
-            return self.enqueue(Request::Store { session, ack });
+        if std::mem::take(&mut self.is_changed) && self.persistent {
+            self.enqueue(Request::Store {
+                session: self.subscriptions.to_stored(identity, self.expiry_seconds),
+            });
         }
         // Keeps the order of the replies while earlier subscriptions are being stored.
         match &mut self.requests {
@@ -215,11 +208,19 @@ impl Downlink {
         None
     }
 
-    /// Handles the PUBACK of a cloud-to-device message, which completes it (device-protocols.md 2.10).
-    pub(super) fn puback(&mut self, id: PacketId) {
-        if let Some(lock) = self.c2d_window.acknowledge(id) {
-            self.settle(lock, Settlement::Complete);
+    /// Handles the PUBACK of a cloud-to-device message, which completes it (device-protocols.md 2.10). An error code rejects it.
+    pub(super) fn puback(&mut self, ack: Ack) {
+        if let Some(lock) = self.c2d_window.acknowledge(ack.id) {
+            self.settle(
+                lock,
+                if ack.code.is_error() { Settlement::Reject } else { Settlement::Complete },
+            );
         }
+    }
+
+    /// The cloud-to-device messages that count for the Receive Maximum.
+    pub(super) fn unacknowledged(&self) -> usize {
+        self.c2d_window.unacknowledged()
     }
 
     fn settle(&mut self, lock: LockToken, how: Settlement) {
@@ -248,13 +249,14 @@ impl Downlink {
     }
 
     /// Sends messages and responses from the device actor. The task is woken when there are more, or when the
-    /// connection can read again. An error ends the connection.
+    /// connection can read again. `others` is the number of unacknowledged messages of free topics. An error ends the connection.
     pub(super) fn poll(
         &mut self,
         cx: &mut Context<'_>,
         device: &DeviceSession,
         identity: &IdentityId,
         inbox: &Inbox,
+        others: usize,
         write_buffer: &mut WriteBuffer,
     ) -> Result<(), HubError> {
         let was_full = self.is_full();
@@ -265,11 +267,17 @@ impl Downlink {
             (self.hold_until, self.held) = (None, Features::default());
             self.report_features(device);
         }
+        let window = usize::from(self.send_maximum).saturating_sub(others);
+        while !self.finishing
+            && let Some(message) = self.c2d_window.take_postponed(window)
+        {
+            self.send(message, identity, window, write_buffer);
+        }
         while !self.finishing
             && !write_buffer.is_full()
             && let Some(push) = inbox.take()
         {
-            self.push(push, identity, write_buffer);
+            self.push(push, identity, window, write_buffer);
         }
         if let Some(requests) = &mut self.requests {
             let progress = requests.poll(cx, device, &self.subscriptions, write_buffer)?;
@@ -293,23 +301,28 @@ impl Downlink {
         Ok(())
     }
 
-    fn push(&mut self, push: Push, identity: &IdentityId, write_buffer: &mut WriteBuffer) {
+    fn push(
+        &mut self,
+        push: Push,
+        identity: &IdentityId,
+        window: usize,
+        write_buffer: &mut WriteBuffer,
+    ) {
         match push {
             Push::C2d(messages) => {
-                messages.iter().for_each(|message| self.send(message, identity, write_buffer));
+                messages
+                    .into_iter()
+                    .for_each(|message| self.send(message, identity, window, write_buffer));
             }
             Push::Desired(notice) => {
                 let topic = desired_properties_topic(notice.version);
-                if self.subscriptions.cover(&topic) {
-                    publish_at_most_once(write_buffer, &topic, &notice.body);
+                if publish_at_most_once(&self.subscriptions, write_buffer, &topic, &notice.body) {
                     self.desired.send(notice.version, Instant::now());
                 }
             }
             Push::Method(call) => {
                 let topic = method_request_topic(&call.name, call.id);
-                if self.subscriptions.cover(&topic) {
-                    publish_at_most_once(write_buffer, &topic, &call.payload);
-                } else {
+                if !publish_at_most_once(&self.subscriptions, write_buffer, &topic, &call.payload) {
                     // The client subscribed only to other methods. The call of the service times out.
                     tracing::debug!(method = call.name, "no subscription matches the method");
                 }
@@ -317,10 +330,17 @@ impl Downlink {
         }
     }
 
-    fn send(&mut self, message: &Locked, identity: &IdentityId, write_buffer: &mut WriteBuffer) {
+    fn send(
+        &mut self,
+        message: Locked,
+        identity: &IdentityId,
+        window: usize,
+        write_buffer: &mut WriteBuffer,
+    ) {
         // The message was sent before the client unsubscribed, and its lock was already released.
-        let Some(qos) = self.subscriptions.c2d() else { return };
-        let how = match self.c2d_window.write(message, identity, qos, write_buffer) {
+        let Some(granted) = self.subscriptions.c2d() else { return };
+        let Some(message) = self.c2d_window.admit(message, window) else { return };
+        let how = match self.c2d_window.write(&message, identity, granted, write_buffer) {
             WriteOutcome::AwaitsPuback => return,
             WriteOutcome::Complete => Settlement::Complete,
             WriteOutcome::TooLarge => Settlement::Reject,
@@ -339,7 +359,7 @@ impl Downlink {
         }
         if features.c2d && !self.c2d_window.opened {
             self.c2d_window.opened = true;
-            device.add_c2d_credit(WINDOW);
+            device.add_c2d_credit(WINDOW.min(self.send_maximum.into()));
         }
         device.set_features(features);
         if self.sent_features.c2d && !features.c2d {

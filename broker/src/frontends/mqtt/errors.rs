@@ -1,26 +1,28 @@
-//! Maps errors to CONNACK codes and reasons to close a connection. MQTT 3.1.1 cannot send errors to connected clients
-//! (device-protocols.md 2.3), so the reason is only counted and written to the device log.
+//! Maps errors to reason codes. MQTT 3.1.1 cannot send errors to connected clients (device-protocols.md 2.3), so there the reason is only
+//! counted and written to the device log.
 
 use std::io;
 
 use ironhub_domain::HubError;
 use ironhub_domain::error::ErrorClass;
 use ironhub_domain::fault_injection::MqttFault;
+use ironhub_domain::topics::EndReason;
+use ironhub_domain::topics::name::{NameError, is_reserved};
 use ironhub_wire::mqtt::decode::DecodeError;
-use ironhub_wire::mqtt::encode::ConnackCode;
 use ironhub_wire::mqtt::framer::FrameError;
 use ironhub_wire::mqtt::property_bag::BagError;
+use ironhub_wire::mqtt::reason::ReasonCode;
 
 use crate::router::request::CloseReason;
 
 /// The CONNACK code for an error (device-protocols.md 2.2). Code 5 is for errors that need other credentials or another
 /// name, and code 3 for those that a retry can solve: some SDKs do not retry after any other code.
-pub(super) fn connack_code(error: &HubError) -> ConnackCode {
+pub(super) fn connack_code(error: &HubError) -> ReasonCode {
     match error.class() {
         ErrorClass::Invalid
         | ErrorClass::NotFound
         | ErrorClass::Unauthorized
-        | ErrorClass::TooLarge => ConnackCode::NotAuthorized,
+        | ErrorClass::TooLarge => ReasonCode::NOT_AUTHORIZED,
         ErrorClass::AlreadyExists
         | ErrorClass::PreconditionFailed
         | ErrorClass::LockLost
@@ -31,7 +33,7 @@ pub(super) fn connack_code(error: &HubError) -> ConnackCode {
         | ErrorClass::NoLeader
         | ErrorClass::StorageFull
         | ErrorClass::ShuttingDown
-        | ErrorClass::Internal => ConnackCode::ServerUnavailable,
+        | ErrorClass::Internal => ReasonCode::UNAVAILABLE,
     }
 }
 
@@ -41,6 +43,8 @@ pub(super) enum Cause {
     /// The client closed the connection regularly. The will is discarded.
     #[error("the client disconnected")]
     Disconnect,
+    #[error("the client disconnected with the reason code {0:#04x}")]
+    DisconnectWithWill(u8),
     #[error("the client closed the connection without DISCONNECT")]
     EndOfStream,
     #[error("the connection failed: {0}")]
@@ -49,8 +53,22 @@ pub(super) enum Cause {
     Frame(#[from] FrameError),
     #[error("malformed packet: {0}")]
     Packet(#[from] DecodeError),
-    #[error("second CONNECT on one connection")]
-    SecondConnect,
+    #[error("{0}")]
+    Protocol(&'static str),
+    #[error("topic alias {0} is out of range")]
+    InvalidAlias(u32),
+    #[error("more messages with QoS 2 wait for PUBREL than the Receive Maximum permits")]
+    ReceiveMaximum,
+    #[error("topic {0:?}: {1}")]
+    Name(Box<str>, NameError),
+    #[error("message to {0:?}")]
+    NotAllowed(Box<str>),
+    #[error("no room for the retained message of {0:?}")]
+    RetainedQuota(Box<str>),
+    #[error("the payload is not UTF-8, although its format says so")]
+    PayloadFormat,
+    #[error("{0}")]
+    Topics(EndReason),
     #[error("PUBLISH with QoS 2 is not supported")]
     QoS2,
     #[error("PUBLISH to {0:?}, the topic of another identity")]
@@ -91,14 +109,29 @@ impl Cause {
     /// The label for metrics.
     pub(super) fn label(&self) -> &'static str {
         match self {
-            Self::Disconnect => "disconnect",
+            Self::Disconnect | Self::DisconnectWithWill(_) | Self::Topics(EndReason::Closed) => {
+                "disconnect"
+            }
+            Self::Topics(EndReason::TakenOver) => "taken_over",
+            Self::Topics(EndReason::NotAllowed) => "rekeyed",
+            Self::Topics(EndReason::OverQuota) | Self::RetainedQuota(_) => "quota",
+            Self::Topics(EndReason::Operator) => "operator",
+            Self::Topics(EndReason::Lost | EndReason::ShuttingDown) => "shutting_down",
             Self::EndOfStream => "end_of_stream",
             Self::Io(_) => "io",
-            Self::Frame(_) | Self::Packet(_) | Self::SecondConnect | Self::TooManyFilters(_) => {
-                "protocol"
-            }
+            Self::Frame(_)
+            | Self::Packet(_)
+            | Self::Protocol(_)
+            | Self::InvalidAlias(_)
+            | Self::ReceiveMaximum
+            | Self::PayloadFormat
+            | Self::TooManyFilters(_) => "protocol",
             Self::QoS2 => "qos2",
-            Self::OtherIdentity(_) | Self::UnknownTopic(_) | Self::Bag(_) => "topic",
+            Self::OtherIdentity(_)
+            | Self::UnknownTopic(_)
+            | Self::Name(..)
+            | Self::NotAllowed(_)
+            | Self::Bag(_) => "topic",
             Self::KeepAlive => "keep_alive",
             Self::TokenExpired => "token_expired",
             Self::WriteStalled => "write_stalled",
@@ -117,6 +150,71 @@ impl Cause {
                 CloseReason::Operator => "operator",
             },
         }
+    }
+
+    /// The code for the PUBACK, if the cause concerns only one message.
+    pub(super) fn refusal_code(&self) -> Option<ReasonCode> {
+        match self {
+            Self::OtherIdentity(_) | Self::NotAllowed(_) | Self::Name(_, NameError::Reserved) => {
+                Some(ReasonCode::NOT_AUTHORIZED)
+            }
+            Self::UnknownTopic(topic) if !is_reserved(topic) => Some(ReasonCode::NOT_AUTHORIZED),
+            Self::UnknownTopic(_) | Self::Bag(_) | Self::Name(_, NameError::TooLong) => {
+                Some(ReasonCode::INVALID_TOPIC)
+            }
+            Self::RetainedQuota(_) => Some(ReasonCode::QUOTA_EXCEEDED),
+            Self::PayloadFormat => Some(ReasonCode::INVALID_PAYLOAD_FORMAT),
+            // A PUBACK has no code for "too large", and SDKs would retry after "quota exceeded".
+            Self::QoS2 | Self::Hub(_) => Some(ReasonCode::IMPLEMENTATION_SPECIFIC),
+            _ => None,
+        }
+    }
+
+    /// The code for the DISCONNECT of MQTT 5, if the client can still get one.
+    pub(super) fn disconnect_code(&self) -> Option<ReasonCode> {
+        Some(match self {
+            Self::Disconnect
+            | Self::DisconnectWithWill(_)
+            | Self::EndOfStream
+            | Self::Io(_)
+            | Self::WriteStalled
+            | Self::Fault(_)
+            | Self::Topics(EndReason::Closed) => return None,
+            Self::Frame(FrameError::TooLarge { .. }) => ReasonCode::TOO_LARGE,
+            Self::Frame(FrameError::Type(_)) | Self::Protocol(_) => ReasonCode::PROTOCOL_ERROR,
+            Self::Frame(_) | Self::Name(_, NameError::Malformed(_)) => ReasonCode::MALFORMED,
+            Self::Packet(error) => error.code(),
+            Self::InvalidAlias(_) => ReasonCode::INVALID_ALIAS,
+            Self::ReceiveMaximum => ReasonCode::RECEIVE_MAXIMUM_EXCEEDED,
+            Self::QoS2 => ReasonCode::UNSUPPORTED_QOS,
+            Self::OtherIdentity(_)
+            | Self::UnknownTopic(_)
+            | Self::Bag(_)
+            | Self::Name(..)
+            | Self::NotAllowed(_)
+            | Self::RetainedQuota(_)
+            | Self::PayloadFormat => return self.refusal_code(),
+            Self::TooManyFilters(_)
+            | Self::Memory
+            | Self::Owner(CloseReason::Slow)
+            | Self::Topics(EndReason::OverQuota) => ReasonCode::QUOTA_EXCEEDED,
+            Self::KeepAlive => ReasonCode::KEEP_ALIVE_TIMEOUT,
+            // SDKs do not reconnect after "not authorized", but a new token solves this.
+            Self::TokenExpired => ReasonCode::MAXIMUM_CONNECT_TIME,
+            Self::Owner(CloseReason::TakenOver)
+            | Self::Topics(EndReason::TakenOver)
+            | Self::Hub(HubError::SessionFenced) => ReasonCode::TAKEN_OVER,
+            Self::Hub(_) | Self::Topics(EndReason::Lost) => ReasonCode::BUSY,
+            Self::Owner(CloseReason::Disabled | CloseReason::Deleted | CloseReason::Rekeyed)
+            | Self::Topics(EndReason::NotAllowed) => ReasonCode::NOT_AUTHORIZED,
+            Self::Owner(CloseReason::Operator) | Self::Topics(EndReason::Operator) => {
+                ReasonCode::ADMINISTRATIVE_ACTION
+            }
+            Self::Owner(
+                CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::Rebalanced,
+            )
+            | Self::Topics(EndReason::ShuttingDown) => ReasonCode::SHUTTING_DOWN,
+        })
     }
 
     /// Whether the hub publishes the will (device-protocols.md 2.9): always, except after DISCONNECT, when the node
@@ -149,7 +247,7 @@ mod tests {
             HubError::Internal(String::new()),
         ];
         for error in retried {
-            assert_eq!(connack_code(&error), ConnackCode::ServerUnavailable, "{error}");
+            assert_eq!(connack_code(&error), ReasonCode::UNAVAILABLE, "{error}");
         }
         let refused = [
             HubError::DeviceNotFound("d".into()),
@@ -159,7 +257,7 @@ mod tests {
             HubError::InvalidArgument("name".into()),
         ];
         for error in refused {
-            assert_eq!(connack_code(&error), ConnackCode::NotAuthorized, "{error}");
+            assert_eq!(connack_code(&error), ReasonCode::NOT_AUTHORIZED, "{error}");
         }
     }
 

@@ -43,8 +43,8 @@ where
             peer.raw_socket.discard_unsent();
         }
         metrics::count_close(cause.label());
-        tracing::debug!(%peer, device = %session.identity(), reason = %cause, "MQTT connection closed");
-        reports::record_close(&cause, session.identity(), peer.client());
+        tracing::debug!(%peer, device = session.key().map(|key| tracing::field::display(key.client_id)), reason = %cause, "MQTT connection closed");
+        reports::record_close(&cause, session.key(), peer.client());
         Box::pin(session.close(&cause)).await;
     }
 }

@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::net::metrics::start;
-use ironhub_wire::mqtt::encode::ConnackCode;
+use ironhub_wire::mqtt::reason::ReasonCode;
 use metrics::{Counter, Histogram, Unit, counter, describe_counter, describe_histogram, histogram};
 
 /// Connections that ended after CONNECT was accepted, by reason.
@@ -13,6 +13,8 @@ pub const CLOSED: &str = "ironhub.mqtt.closed.total";
 pub const REFUSED: &str = "ironhub.mqtt.refused.total";
 /// Accepted PUBLISH packets, by QoS.
 pub const PUBLISHES: &str = "ironhub.mqtt.publishes.total";
+/// PUBLISH packets that were refused without closing their connection, by reason.
+pub const REFUSED_PUBLISHES: &str = "ironhub.mqtt.refused.publishes.total";
 /// Batches passed to device actors: one for each read with at least one PUBLISH.
 pub const BATCHES: &str = "ironhub.mqtt.batches.total";
 /// Time from passing a batch to the device actor to its PUBACKs.
@@ -25,6 +27,12 @@ pub(crate) fn describe() {
     describe_counter!(BATCHES, Unit::Count, "batches of received PUBLISH packets");
     start(CLOSED, "reason", &["disconnect", "end_of_stream", "keep_alive"]);
     start(REFUSED, "reason", &["3", "5", "malformed"]);
+    describe_counter!(
+        REFUSED_PUBLISHES,
+        Unit::Count,
+        "PUBLISH packets that were refused on a connection that stayed open"
+    );
+    start(REFUSED_PUBLISHES, "reason", &["not_allowed", "quota", "invalid"]);
     start(PUBLISHES, "qos", &["0", "1"]);
     counter!(BATCHES).increment(0);
     describe_histogram!(ACK_SECONDS, Unit::Seconds, "time from receiving a batch to its PUBACKs");
@@ -38,13 +46,22 @@ pub(super) fn count_refusal(reason: &'static str) {
     counter!(REFUSED, "reason" => reason).increment(1);
 }
 
-/// Label for a CONNACK code.
-pub(super) fn code_label(code: ConnackCode) -> &'static str {
-    match code {
-        ConnackCode::Accepted => "0",
-        ConnackCode::UnacceptableProtocol => "1",
-        ConnackCode::ServerUnavailable => "3",
-        ConnackCode::NotAuthorized => "5",
+pub(super) fn count_refused_publish(code: ReasonCode) {
+    let reason = match code {
+        ReasonCode::NOT_AUTHORIZED => "not_allowed",
+        ReasonCode::QUOTA_EXCEEDED => "quota",
+        _ => "invalid",
+    };
+    counter!(REFUSED_PUBLISHES, "reason" => reason).increment(1);
+}
+
+/// Label for a CONNACK code. It is that of MQTT 3.1.1 in both versions.
+pub(super) fn code_label(code: ReasonCode) -> &'static str {
+    match code.return_code() {
+        1 => "1",
+        2 => "2",
+        3 => "3",
+        _ => "5",
     }
 }
 

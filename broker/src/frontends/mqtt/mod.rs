@@ -1,4 +1,4 @@
-//! The MQTT 3.1.1 frontend. One task serves each connection, over any byte stream (TCP, TLS).
+//! The frontend for MQTT 3.1.1 and 5. One task serves each connection, over any byte stream (TCP, TLS).
 //!
 //! [`listener`] runs a connection, [`connect`] opens its session, and [`session`] contains the main loop. The loop
 //! decodes all packets of a read, sends their messages to the device actor as one batch, and writes the PUBACKs in
@@ -8,8 +8,12 @@
 //! [`downlink`] handles subscriptions and all messages to the client. It uses [`requests`] for calls to the device
 //! actor, and [`c2d_window`] for unacknowledged cloud-to-device messages.
 //!
+//! [`topics`] is the part for free topics. The connection of an [`account`] has only this part, and that of a device gets it at its first use.
+//!
 //! A device that registers itself has no session: [`provisioning`] serves its connection.
 
+mod account;
+mod aliases;
 mod c2d_window;
 mod connect;
 mod d2c_message;
@@ -27,8 +31,11 @@ mod reports;
 mod requests;
 mod session;
 mod subscriptions;
+mod terms;
 #[cfg(test)]
 mod tests;
+mod topic_message;
+mod topics;
 mod write_buffer;
 
 use std::sync::Arc;
@@ -46,12 +53,19 @@ pub struct MqttContext {
     router: Router,
     handshake_timeout: Duration,
     draining: watch::Receiver<bool>,
+    /// The listener without TLS accepts only clients on this machine.
+    is_plain_local: bool,
 }
 
 impl MqttContext {
     /// Uses the `handshake_timeout` of `config` as the time limit for CONNECT. Connections without a CONNECT close when
     /// `draining` becomes true.
     pub fn new(router: Router, config: &Config, draining: watch::Receiver<bool>) -> Arc<Self> {
-        Arc::new(Self { router, handshake_timeout: config.handshake_timeout, draining })
+        Arc::new(Self {
+            router,
+            handshake_timeout: config.handshake_timeout,
+            draining,
+            is_plain_local: config.listeners.is_mqtt_local(),
+        })
     }
 }

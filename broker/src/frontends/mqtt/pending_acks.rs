@@ -7,8 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use ironhub_domain::HubError;
-use ironhub_wire::mqtt::encode;
-use ironhub_wire::mqtt::packet::PacketId;
+use ironhub_wire::mqtt::packet::Ack;
 use tokio::sync::oneshot;
 
 use super::metrics;
@@ -40,15 +39,15 @@ pub(super) struct RequestAck {
 #[derive(Default)]
 pub(super) struct PendingAcks {
     batches: VecDeque<Batch>,
-    /// Packet ids to acknowledge, including those of the next batch.
-    ids: VecDeque<PacketId>,
+    /// Includes those of the next batch.
+    acks: VecDeque<Ack>,
     bytes: usize,
 }
 
 impl PendingAcks {
-    /// Adds a packet id that the next batch acknowledges.
-    pub(super) fn add_ack(&mut self, id: PacketId) {
-        self.ids.push_back(id);
+    /// Adds a packet that waits for the next batch.
+    pub(super) fn add_ack(&mut self, ack: Ack) {
+        self.acks.push_back(ack);
     }
 
     /// Adds a batch that was sent to the device actor. It acknowledges the last `acknowledge` packet ids.
@@ -108,14 +107,14 @@ impl PendingAcks {
             self.bytes -= batch.bytes;
             self.batches.pop_front();
             if 0 < acknowledge {
-                let out = write_buffer.end();
-                self.ids
-                    .drain(..acknowledge.min(self.ids.len()))
-                    .for_each(|id| encode::puback(out, id));
+                let (encoder, out) = (write_buffer.encoder(), write_buffer.end());
+                self.acks
+                    .drain(..acknowledge.min(self.acks.len()))
+                    .for_each(|ack| encoder.ack(out, ack));
             }
         }
-        if KEPT_ENTRIES < self.ids.capacity() && self.ids.is_empty() {
-            self.ids = VecDeque::new();
+        if KEPT_ENTRIES < self.acks.capacity() && self.acks.is_empty() {
+            self.acks = VecDeque::new();
         }
         if KEPT_ENTRIES < self.batches.capacity() {
             self.batches = VecDeque::new();
@@ -127,6 +126,8 @@ impl PendingAcks {
 #[cfg(test)]
 mod tests {
     use std::task::Waker;
+
+    use ironhub_wire::mqtt::packet::{AckKind, PacketId};
 
     use super::*;
 
@@ -140,7 +141,9 @@ mod tests {
             let words: Vec<&str> = line.split_whitespace().collect();
             match words[..] {
                 ["send", ref ids @ .., "->", name] => {
-                    ids.iter().for_each(|id| pending_acks.add_ack(id.parse().unwrap()));
+                    for id in ids {
+                        pending_acks.add_ack(AckKind::Puback.of(id.parse().unwrap()));
+                    }
                     let (sender, receiver) = oneshot::channel();
                     pending_acks.push(receiver, ids.len(), 100);
                     replies.insert(name, sender);
@@ -178,7 +181,7 @@ mod tests {
         let mut batch = crate::frontends::mqtt::packets::Batch::default();
         let (patched, reply) = oneshot::channel();
         for (id, reply) in [(1, None), (2, Some(reply)), (3, None)] {
-            pending_acks.add_ack(PacketId::new(id).unwrap());
+            pending_acks.add_ack(AckKind::Puback.of(PacketId::new(id).unwrap()));
             batch.add_ack(reply);
         }
         let (stored, reply) = oneshot::channel();

@@ -12,10 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use ironhub_domain::provisioning::device_api::DeviceAction;
 use ironhub_wire::mqtt::decode::decode;
-use ironhub_wire::mqtt::encode::{self, ConnackCode};
+use ironhub_wire::mqtt::encode::{self, Encoder, Outgoing};
 use ironhub_wire::mqtt::filter::matches;
 use ironhub_wire::mqtt::framer::{CONNECT_BYTES_MAX, Frame, next_frame};
-use ironhub_wire::mqtt::packet::{Delivery, Packet, PacketId, Publish, QoS};
+use ironhub_wire::mqtt::packet::{Ack, AckKind, Delivery, Packet, PacketId, Publish, QoS, Version};
+use ironhub_wire::mqtt::reason::ReasonCode;
 use ironhub_wire::provisioning::{RegistrationPath, RequestTopic};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::timeout;
@@ -45,7 +46,7 @@ impl Applicant {
     /// Returns `None` for all other packets. A device of the hub can be named `registrations`, but its user name starts with
     /// the host name.
     pub(super) fn read(frame: &Frame, peer: &Peer, context: &MqttContext) -> Option<Self> {
-        let Ok(Packet::Connect(connect)) = decode(frame) else { return None };
+        let Ok(Packet::Connect(connect)) = decode(frame, Version::V311) else { return None };
         let path = RegistrationPath::parse(connect.username?)
             .filter(|path| !is_hub_host(path.id_scope, context.router.hub_host()))?;
         let credentials = Credentials {
@@ -117,7 +118,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
         let mut draining = self.context.draining.clone();
         self.admission = Some(self.admit().await);
         // The C# SDK fails if a session is present.
-        encode::connack(&mut self.output, ConnackCode::Accepted, false);
+        Encoder::default().connack(&mut self.output, ReasonCode::SUCCESS, false, &[]);
         loop {
             self.flush().await?;
             let read = poll_fn(|cx| read_buffer.poll_read(&mut self.stream, cx));
@@ -133,8 +134,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
             while let Some(frame) =
                 next_frame(&mut input, CONNECT_BYTES_MAX).map_err(io::Error::other)?
             {
-                match decode(&frame).map_err(io::Error::other)? {
-                    Packet::Disconnect => return Ok(()),
+                match decode(&frame, Version::V311).map_err(io::Error::other)? {
+                    Packet::Disconnect { .. } => return Ok(()),
                     packet => self.handle(packet).await?,
                 }
                 turns::pause().await;
@@ -156,22 +157,25 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
                 return Err(io::Error::other("too many topic filters"));
             }
             Packet::Subscribe { id, filters } => {
-                let codes = filters.map(|(filter, qos)| {
+                let codes = filters.map(|(filter, options)| {
                     let is_valid = matches(filter, "$dps/registrations/res/200/?$rid=");
-                    is_valid.then_some(qos.min(QoS::AtLeastOnce))
+                    is_valid.then_some(options.qos.min(QoS::AtLeastOnce))
                 });
                 let codes: Vec<_> = codes.collect();
                 self.subscription = codes.iter().copied().max().flatten().or(self.subscription);
-                encode::suback(&mut self.output, id, &codes);
+                let codes = codes
+                    .into_iter()
+                    .map(|qos| qos.map_or(ReasonCode::UNSPECIFIED, ReasonCode::granted));
+                Encoder::default().suback(&mut self.output, id, &Vec::from_iter(codes));
             }
             Packet::Unsubscribe { id, .. } => {
                 self.subscription = None;
-                encode::unsuback(&mut self.output, id);
+                Encoder::default().unsuback(&mut self.output, id, &[]);
             }
             Packet::Pingreq => encode::pingresp(&mut self.output),
             // A lost response is not sent again: the device repeats its request.
-            Packet::Puback(_) => {}
-            _ => return Err(io::Error::other("a second CONNECT")),
+            Packet::Ack(Ack { kind: AckKind::Puback, .. }) => {}
+            _ => return Err(io::Error::other("a second CONNECT, or a packet of QoS 2")),
         }
         Ok(())
     }
@@ -182,7 +186,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
         match publish.delivery {
             Delivery::AtMostOnce => {}
             // The C# SDK fails if the response arrives first.
-            Delivery::AtLeastOnce(id) => encode::puback(&mut self.output, id),
+            Delivery::AtLeastOnce(id) => {
+                Encoder::default().ack(&mut self.output, AckKind::Puback.of(id))
+            }
             Delivery::ExactlyOnce(_) => return Err(io::Error::other("QoS 2 is not supported")),
         }
         self.flush().await?;
@@ -201,10 +207,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ProvisioningConnection<'_, S> {
         self.next_packet = self.next_packet.checked_add(1).unwrap_or(NonZeroU16::MIN);
         let topic = topic.response(response.status, response.retry_seconds);
         let body = response.body.as_bytes();
-        encode::publish_header(&mut self.output, &topic, delivery, false, false, body.len())
-            .map_err(io::Error::other)?;
-        self.output.extend_from_slice(body);
-        Ok(())
+        Encoder::default()
+            .publish(&mut self.output, Outgoing::new(&topic, delivery, body))
+            .map_err(io::Error::other)
     }
 
     async fn flush(&mut self) -> io::Result<()> {

@@ -100,7 +100,9 @@ where
 mod tests {
     use std::future::poll_fn;
 
+    use ironhub_wire::mqtt::encode::{Encoder, Outgoing};
     use ironhub_wire::mqtt::framer::next_frame;
+    use ironhub_wire::mqtt::packet::Delivery;
     use tokio::io::AsyncWriteExt;
 
     use super::*;
@@ -112,12 +114,9 @@ mod tests {
         let mut bytes = Vec::new();
         for (index, length) in lengths.iter().enumerate() {
             let topic = format!("t{index}");
-            let delivery = ironhub_wire::mqtt::packet::Delivery::AtMostOnce;
-            ironhub_wire::mqtt::encode::publish_header(
-                &mut bytes, &topic, delivery, false, false, *length,
-            )
-            .unwrap();
-            bytes.resize(bytes.len() + length, index as u8);
+            let payload = vec![index as u8; *length];
+            let publish = Outgoing::new(&topic, Delivery::AtMostOnce, &payload);
+            Encoder::default().publish(&mut bytes, publish).unwrap();
         }
         bytes
     }

@@ -12,8 +12,9 @@ use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_wire::mqtt::device_topic::twin_response_topic;
-use ironhub_wire::mqtt::encode;
-use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
+use ironhub_wire::mqtt::encode::Outgoing;
+use ironhub_wire::mqtt::packet::{Delivery, PacketId};
+use ironhub_wire::mqtt::reason::ReasonCode;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -34,9 +35,11 @@ const WAITING_MAX: usize = 32;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// The packet that the client receives after its subscriptions are stored.
-pub(super) enum SubscriptionAck {
-    Suback { id: PacketId, codes: Vec<Option<QoS>> },
-    Unsuback { id: PacketId },
+pub(super) struct SubscriptionAck {
+    /// SUBACK, or else UNSUBACK.
+    pub(super) is_suback: bool,
+    pub(super) id: PacketId,
+    pub(super) codes: Vec<ReasonCode>,
 }
 
 /// A request that waits to be sent.
@@ -56,7 +59,6 @@ pub(super) enum Request {
     },
     Store {
         session: StoredSession,
-        ack: SubscriptionAck,
     },
     /// The request for a certificate, which does not go to the device actor.
     Renew {
@@ -85,7 +87,6 @@ enum PendingRequest {
     },
     Store {
         reply: Pending<()>,
-        ack: SubscriptionAck,
     },
     Ack {
         ack: SubscriptionAck,
@@ -208,23 +209,21 @@ impl Requests {
                     Poll::Ready(())
                 }
                 PendingRequest::Renew { responses, .. } => responses.as_mut().poll(cx).map(|all| {
-                    for (topic, body) in all.iter().filter(|(topic, _)| subscriptions.cover(topic))
-                    {
-                        publish_at_most_once(write_buffer, topic, body.as_bytes());
+                    for (topic, body) in &all {
+                        publish_at_most_once(subscriptions, write_buffer, topic, body.as_bytes());
                     }
                 }),
                 // MQTT cannot report a lost lock. The message is delivered again.
                 PendingRequest::Settle { reply } => {
                     poll_reply(reply, cx).map(|_| progress.settled += 1)
                 }
-                PendingRequest::Store { reply, ack } => match poll_reply(reply, cx) {
-                    Poll::Ready(Ok(())) => {
-                        progress.subscribed = true;
-                        ack.write(write_buffer);
-                        Poll::Ready(())
-                    }
+                PendingRequest::Store { reply } => match poll_reply(reply, cx) {
+                    Poll::Ready(Ok(())) => Poll::Ready(()),
                     Poll::Ready(Err(error)) => {
                         self.pending.pop_front();
+                        self.pending
+                            .retain(|request| !matches!(request, PendingRequest::Ack { .. }));
+                        self.waiting.retain(|request| !matches!(request, Request::Ack { .. }));
                         return Err(error);
                     }
                     Poll::Pending => Poll::Pending,
@@ -293,10 +292,10 @@ fn send_request(request: Request, device: &DeviceSession) -> Result<PendingReque
             Err(HubError::Busy) => Err(Request::Settle { lock, how }),
             Err(error) => Ok(PendingRequest::Settle { reply: error_reply(error) }),
         },
-        Request::Store { session, ack } => match device.store(session.clone()) {
-            Ok(reply) => Ok(PendingRequest::Store { reply, ack }),
-            Err(HubError::Busy) => Err(Request::Store { session, ack }),
-            Err(error) => Ok(PendingRequest::Store { reply: error_reply(error), ack }),
+        Request::Store { session } => match device.store(session.clone()) {
+            Ok(reply) => Ok(PendingRequest::Store { reply }),
+            Err(HubError::Busy) => Err(Request::Store { session }),
+            Err(error) => Ok(PendingRequest::Store { reply: error_reply(error) }),
         },
         Request::Renew { responses, bytes } => Ok(PendingRequest::Renew { responses, bytes }),
         Request::Ack { ack } => Ok(PendingRequest::Ack { ack }),
@@ -344,28 +343,32 @@ fn respond(
         }
     };
     let topic = twin_response_topic(status, rid, version);
-    let wanted = subscriptions.cover(&topic);
-    if wanted {
-        publish_at_most_once(write_buffer, &topic, &body);
-    }
-    wanted
+    publish_at_most_once(subscriptions, write_buffer, &topic, &body)
 }
 
-/// Twin responses, desired properties and method calls are always sent with QoS 0 (device-protocols.md 2.8).
-pub(super) fn publish_at_most_once(write_buffer: &mut WriteBuffer, topic: &str, body: &[u8]) {
-    let out = write_buffer.end();
-    match encode::publish_header(out, topic, Delivery::AtMostOnce, false, false, body.len()) {
-        Ok(()) => out.extend_from_slice(body),
-        // This happens only if the request id is tens of kilobytes long.
-        Err(error) => tracing::debug!(%error, "response too large for MQTT"),
-    }
+/// Twin responses, desired properties and method calls are always sent with QoS 0 (device-protocols.md 2.8). Returns whether the client has
+/// subscribed to the message and accepts its size.
+pub(super) fn publish_at_most_once(
+    subscriptions: &Subscriptions,
+    write_buffer: &mut WriteBuffer,
+    topic: &str,
+    body: &[u8],
+) -> bool {
+    let Some(properties) = subscriptions.cover(topic) else { return false };
+    let written = write_buffer.publish(Outgoing {
+        properties: &properties,
+        ..Outgoing::new(topic, Delivery::AtMostOnce, body)
+    });
+    written.inspect_err(|error| tracing::debug!(%error, "message too large for the client")).is_ok()
 }
 
 impl SubscriptionAck {
     pub(super) fn write(&self, write_buffer: &mut WriteBuffer) {
-        match self {
-            Self::Suback { id, codes } => encode::suback(write_buffer.end(), *id, codes),
-            Self::Unsuback { id } => encode::unsuback(write_buffer.end(), *id),
+        let (encoder, out) = (write_buffer.encoder(), write_buffer.end());
+        if self.is_suback {
+            encoder.suback(out, self.id, &self.codes);
+        } else {
+            encoder.unsuback(out, self.id, &self.codes);
         }
     }
 }

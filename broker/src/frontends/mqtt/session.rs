@@ -22,10 +22,12 @@ use ironhub_domain::HubError;
 use ironhub_domain::event::D2cMessage;
 use ironhub_domain::fault_injection::MqttFault;
 use ironhub_domain::ids::IdentityId;
-use ironhub_wire::mqtt::framer::PACKET_BYTES_MAX;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use ironhub_domain::topics::{EndReason, Goodbye, SessionKey};
+use ironhub_wire::mqtt::packet::Version;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, Sleep, sleep_until, timeout};
 
+use super::aliases::ClientAliases;
 use super::connect::SessionParts;
 use super::deadlines::Deadlines;
 use super::downlink::Downlink;
@@ -34,6 +36,9 @@ use super::metrics;
 use super::packets::{Batch, Packets};
 use super::pending_acks::PendingAcks;
 use super::read_buffer::ReadBuffer;
+use super::requests::SubscriptionAck;
+use super::terms::Terms;
+use super::topics::FreeTopics;
 use super::write_buffer::WriteBuffer;
 use crate::device_log::{self, Event};
 use crate::frontends::session::{Backoff, Inbox};
@@ -60,16 +65,48 @@ pub(super) struct MqttSession<S> {
     read_buffer: ReadBuffer,
     write_buffer: WriteBuffer,
     pending_acks: PendingAcks,
-    downlink: Downlink,
     deadlines: Deadlines,
-    fault_injection: bool,
+    terms: Terms,
+    aliases: ClientAliases,
     reading: bool,
-    identity: IdentityId,
-    device: DeviceSession,
-    inbox: Arc<Inbox>,
-    will: Option<Box<D2cMessage>>,
+    /// The client has sent DISCONNECT, also if the connection ends for an earlier cause.
+    discards_will: bool,
+    /// An account has none.
+    device: Option<DevicePart>,
+    topics: FreeTopics,
     busy: Option<Box<Busy>>,
     closing: Option<Box<Closing>>,
+}
+
+/// The part of a connection for the hub's own topics.
+pub(super) struct DevicePart {
+    pub(super) identity: IdentityId,
+    pub(super) session: DeviceSession,
+    pub(super) inbox: Arc<Inbox>,
+    pub(super) downlink: Downlink,
+    /// On the topic of telemetry.
+    pub(super) will: Option<Box<D2cMessage>>,
+    pub(super) fault_injection: bool,
+}
+
+/// The client of a connection, which has at least one of the two parts.
+pub(super) fn find_key(device: Option<&DevicePart>, topics: &FreeTopics) -> Option<SessionKey> {
+    device
+        .map(|device| SessionKey::of_device(device.identity.clone()))
+        .or_else(|| Some(topics.open.as_ref()?.key().clone()))
+}
+
+pub(super) fn acknowledge_subscription(
+    device: Option<&mut DevicePart>,
+    ack: SubscriptionAck,
+    write_buffer: &mut WriteBuffer,
+) {
+    match device {
+        Some(DevicePart { downlink, identity, session, .. }) => {
+            downlink.acknowledge(ack, identity, session, write_buffer)
+        }
+        None => ack.write(write_buffer),
+    }
 }
 
 /// A batch that a busy device actor did not accept.
@@ -90,12 +127,11 @@ struct Closing {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
-    /// `read_buffer` can contain packets after the CONNECT, and `write_buffer` contains the CONNACK.
+    /// `read_buffer` can contain packets after the CONNECT.
     pub(super) fn new(
         stream: S,
         peer: &Peer,
         read_buffer: ReadBuffer,
-        write_buffer: WriteBuffer,
         parts: SessionParts,
     ) -> Self {
         Self {
@@ -103,23 +139,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             socket: peer.raw_socket,
             login: peer.login.clone(),
             read_buffer,
-            write_buffer,
+            write_buffer: parts.write_buffer,
             pending_acks: PendingAcks::default(),
-            downlink: parts.downlink,
             deadlines: parts.deadlines,
-            fault_injection: parts.fault_injection,
+            terms: parts.terms,
+            aliases: ClientAliases::default(),
             reading: true,
-            identity: parts.identity,
+            discards_will: false,
             device: parts.device,
-            inbox: parts.inbox,
-            will: parts.will,
+            topics: parts.topics,
             busy: None,
             closing: None,
         }
     }
 
-    pub(super) fn identity(&self) -> IdentityId {
-        self.identity.clone()
+    pub(super) fn key(&self) -> Option<SessionKey> {
+        find_key(self.device.as_ref(), &self.topics)
     }
 
     pub(super) async fn run(&mut self) -> Cause {
@@ -136,7 +171,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
 
     /// Processes everything that does not have to wait. An error ends the connection.
     fn turn(&mut self, cx: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Result<(), Cause> {
-        if let Some(reason) = self.inbox.poll_close_reason(cx) {
+        if let Some(reason) =
+            self.device.as_ref().and_then(|device| device.inbox.poll_close_reason(cx))
+        {
             match reason {
                 CloseReason::ShuttingDown
                 | CloseReason::NodeLost
@@ -154,12 +191,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             }
         }
         // Before any input is processed, because it may end the connection.
-        self.downlink.confirm_desired(self.write_buffer.is_flushed(), self.socket, &self.device);
+        if let Some(device) = &mut self.device {
+            device.downlink.confirm_desired(
+                self.write_buffer.is_flushed(),
+                self.socket,
+                &device.session,
+            );
+        }
+        let had_topics = self.topics.open.is_some();
+        if had_topics {
+            self.poll_topics(cx);
+        }
         let worked = self.work(cx);
         self.close_on_error(worked, false, cx);
-        let Self { downlink, device, identity, inbox, write_buffer, .. } = self;
-        let polled = downlink.poll(cx, device, identity, inbox, write_buffer);
-        self.close_on_error(polled.map_err(Cause::from), false, cx);
+        if !had_topics && self.topics.open.is_some() {
+            cx.waker().wake_by_ref();
+        }
+        self.deliver(cx);
         let full = self.write_buffer.is_full();
         let mut written = self.write_buffer.poll_write(&mut self.stream, cx);
         if written.is_pending()
@@ -186,16 +234,51 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
                 && is_written
                 && self.pending_acks.is_empty()
                 && self.busy.is_none()
-                && self.downlink.is_idle()
+                && self.device.as_ref().is_none_or(|device| device.downlink.is_idle())
+                && self.topics.open.as_ref().is_none_or(|topics| topics.is_idle())
                 || closing.until <= Instant::now())
         {
             return Err(std::mem::replace(&mut closing.cause, Cause::Disconnect));
         }
-        let waiting = self.busy.as_ref().map_or(0, |busy| busy.batch.bytes) + self.downlink.bytes();
+        let waiting = self.busy.as_ref().map_or(0, |busy| busy.batch.bytes)
+            + self.device.as_ref().map_or(0, |device| device.downlink.bytes())
+            + self
+                .topics
+                .open
+                .as_ref()
+                .map_or(0, |topics| topics.bytes() + self.write_buffer.bytes())
+            + self.aliases.bytes();
         self.login.set_memory(self.pending_acks.bytes() + self.read_buffer.len() + waiting);
         let timed = self.check_deadlines(cx, timer);
         self.close_on_error(timed, false, cx);
         Ok(())
+    }
+
+    fn poll_topics(&mut self, cx: &Context<'_>) {
+        let Some(topics) = &mut self.topics.open else { return };
+        if let Some(reason) = topics.poll(cx, |ack| {
+            acknowledge_subscription(self.device.as_mut(), ack, &mut self.write_buffer)
+        }) {
+            let reads = !topics.has_ended();
+            self.start_closing(Cause::Topics(reason), reads);
+        }
+    }
+
+    /// Writes the messages for the client. Both parts share its Receive Maximum, and the hub's own messages come first.
+    fn deliver(&mut self, cx: &mut Context<'_>) {
+        if let Some(DevicePart { identity, session, inbox, downlink, .. }) = &mut self.device {
+            let others = self.topics.open.as_ref().map_or(0, |topics| topics.unacknowledged());
+            let polled =
+                downlink.poll(cx, session, identity, inbox, others, &mut self.write_buffer);
+            self.close_on_error(polled.map_err(Cause::from), false, cx);
+        }
+        if let (Some(topics), None) = (&mut self.topics.open, &self.closing) {
+            let others = self.device.as_ref().map_or(0, |device| device.downlink.unacknowledged());
+            topics.deliver(
+                usize::from(self.terms.send_maximum).saturating_sub(others),
+                &mut self.write_buffer,
+            );
+        }
     }
 
     /// Starts to close the connection after an error. The next iteration completes the remaining work.
@@ -219,7 +302,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             self.reading = self.closing.as_ref().is_none_or(|closing| closing.reads)
                 && self.busy.is_none()
                 && !self.pending_acks.is_full()
-                && !self.downlink.is_full()
+                && !self.device.as_ref().is_some_and(|device| device.downlink.is_full())
+                && !self.topics.open.as_ref().is_some_and(|topics| topics.is_full())
                 && !self.write_buffer.is_full();
             if !self.reading {
                 return Ok(());
@@ -252,13 +336,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
         let arrived = input.len();
         let mut batch = Batch::default();
         let taken = Packets {
-            identity: &self.identity,
-            device: &self.device,
-            downlink: &mut self.downlink,
+            device: self.device.as_mut(),
+            topics: &mut self.topics,
+            terms: &mut self.terms,
+            aliases: &mut self.aliases,
             pending_acks: &mut self.pending_acks,
             write_buffer: &mut self.write_buffer,
             batch: &mut batch,
-            faults: self.fault_injection.then_some(&mut self.deadlines),
+            deadlines: &mut self.deadlines,
         }
         .take(&mut input);
         if input.len() < arrived {
@@ -274,9 +359,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             self.pending_acks.push_requests(batch.requests);
         }
         match taken {
-            Ok(()) => self.read_buffer.keep(&input, PACKET_BYTES_MAX),
+            Ok(()) => self.read_buffer.keep(&input, self.terms.packet_bytes_max as usize),
             Err(Cause::Disconnect) => {
-                self.will = None;
+                self.discards_will = true;
                 self.start_closing(Cause::Disconnect, false);
             }
             Err(cause) => return Err(cause),
@@ -287,7 +372,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     /// Sends a batch to the device actor, or keeps it if the actor is busy.
     fn send_batch(&mut self, mut batch: Batch, backoff: Option<Backoff>) -> Result<(), Cause> {
         let messages = std::mem::take(&mut batch.messages);
-        match self.device.send_d2c(messages) {
+        let Some(device) = &self.device else { return Ok(()) };
+        match device.session.send_d2c(messages) {
             Ok(reply) => {
                 let Batch { acknowledge, requests, bytes, .. } = batch;
                 self.pending_acks.push(reply, acknowledge, bytes);
@@ -298,7 +384,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             Err((error @ (HubError::Busy | HubError::StorageFull), messages)) => {
                 if backoff.is_some_and(|backoff| backoff.is_long()) {
                     let report = device_log::report_error(Event::MessageDelayed, &error);
-                    device_log::record(report.with_identity(self.identity()));
+                    device_log::record(report.with_identity(device.identity.clone()));
                 }
                 let backoff = Backoff::next(backoff, Instant::now(), BUSY_TIME_MAX).ok_or(error)?;
                 batch.messages = messages;
@@ -324,14 +410,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     /// Closes the connection after all received data is processed. `reads` is true if there may be more input. The
     /// first cause counts.
     fn start_closing(&mut self, cause: Cause, reads: bool) {
-        let discards_output =
-            matches!(cause, Cause::Owner(CloseReason::TakenOver) | Cause::WriteStalled);
+        let discards_output = matches!(
+            cause,
+            Cause::Owner(CloseReason::TakenOver)
+                | Cause::Topics(EndReason::TakenOver | EndReason::NotAllowed)
+                | Cause::WriteStalled
+        );
         if let Some(closing) = &mut self.closing {
             closing.reads &= reads;
             closing.discards_output |= discards_output;
             return;
         }
-        self.downlink.finish(&self.device);
+        if let Some(device) = &mut self.device {
+            device.downlink.finish(&device.session);
+        }
         let until = Instant::now() + CLOSE_TIME_MAX;
         self.closing =
             Some(Box::new(Closing { cause, until, reads, is_client_gone: false, discards_output }));
@@ -343,7 +435,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             None => self.deadlines.due(self.reading, self.write_buffer.stalled_since()),
         };
         let retry_at = self.busy.as_ref().map(|busy| busy.backoff.retry_at());
-        [retry_at, self.downlink.due()].into_iter().flatten().fold(due, Instant::min)
+        [retry_at, self.device.as_ref().and_then(|device| device.downlink.due())]
+            .into_iter()
+            .flatten()
+            .fold(due, Instant::min)
     }
 
     /// Returns an error if a deadline has passed, and sets the timer to the next one.
@@ -382,24 +477,42 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     /// Publishes the will, ends the session and closes the socket. A newer session of the identity starts after the
     /// will, so that its messages have later positions.
     pub(crate) async fn close(self: Box<Self>, cause: &Cause) {
-        let Self { mut stream, device, will, .. } = *self;
-        let will = will.filter(|_| cause.publishes_will());
+        let Self { mut stream, mut write_buffer, device, topics, terms, discards_will, .. } = *self;
         let end = async move {
-            match will {
-                Some(will) => {
-                    if let Err(error) = device.publish_will(*will).await {
-                        tracing::debug!(%error, "failed to store will message");
-                    }
-                }
-                None => drop(device),
+            if let Some(topics) = topics.open {
+                let discards_will =
+                    discards_will || matches!(cause, Cause::Owner(reason) if reason.revokes());
+                let goodbye = Goodbye {
+                    discards_will,
+                    expiry_seconds: Some(terms.expiry_seconds),
+                    written_through: None,
+                };
+                let _ = timeout(CLOSE_TIME_MAX, topics.close(goodbye)).await;
+            }
+            if let Some(DevicePart { session, will: Some(will), .. }) =
+                device.filter(|_| !discards_will && cause.publishes_will())
+                && let Err(error) = session.publish_will(*will).await
+            {
+                tracing::debug!(%error, "failed to store will message");
             }
         };
-        let shutdown = async move {
-            if !matches!(cause, Cause::Fault(MqttFault::DropTcp)) {
-                let _ = timeout(SHUTDOWN_TIME_MAX, stream.shutdown()).await;
+        let shutdown = timeout(SHUTDOWN_TIME_MAX, async move {
+            let encoder = write_buffer.encoder();
+            if let Some(code) = cause.disconnect_code().filter(|_| encoder.version == Version::V5) {
+                encoder.disconnect(write_buffer.end(), code);
+                poll_fn(|cx| write_buffer.poll_write(&mut stream, cx)).await?;
+                stream.shutdown().await?;
+                // Unread input would cause a reset, with which the client can lose the reason code.
+                let mut rest = stream.take(2 * u64::from(terms.packet_bytes_max));
+                return tokio::io::copy(&mut rest, &mut tokio::io::sink()).await.map(drop);
             }
-        };
-        tokio::join!(end, shutdown);
+            if matches!(cause, Cause::Fault(MqttFault::DropTcp)) {
+                Ok(())
+            } else {
+                stream.shutdown().await
+            }
+        });
+        let _ = tokio::join!(end, shutdown);
     }
 }
 

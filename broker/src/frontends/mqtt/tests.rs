@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use ironhub_wire::mqtt::client::{ConnectOptions, connect};
-use ironhub_wire::mqtt::encode::publish_header;
+use ironhub_wire::mqtt::encode::{Encoder, Outgoing};
 use ironhub_wire::mqtt::packet::Delivery;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -19,7 +19,12 @@ fn a_takeover_waits_for_input_that_the_runtime_has_not_noticed() {
         let (hub, mut late) = (TestHub::new().await, LateInput::new().await);
         let (_drain, draining) = tokio::sync::watch::channel(false);
         let router = hub.frontend_router();
-        let context = MqttContext { router, handshake_timeout: Duration::from_secs(60), draining };
+        let context = MqttContext {
+            router,
+            handshake_timeout: Duration::from_secs(60),
+            draining,
+            is_plain_local: false,
+        };
         let (mut older, stream) = tokio::io::duplex(4096);
         tokio::task::spawn_local(serve(stream, late.peer(), Arc::new(context)));
         let resource = format!("{HOST}/devices/d");
@@ -36,7 +41,8 @@ fn a_takeover_waits_for_input_that_the_runtime_has_not_noticed() {
         older.write_all(&packet.split()).await.unwrap();
         assert_eq!(older.read_u32().await.unwrap(), 0x2002_0000, "CONNACK");
         let topic = "devices/d/messages/events/";
-        publish_header(&mut packet, topic, Delivery::AtMostOnce, false, false, 0).unwrap();
+        let publish = Outgoing::new(topic, Delivery::AtMostOnce, b"");
+        Encoder::default().publish(&mut packet, publish).unwrap();
         late.check_takeover(&hub, device(), older.write_all(&packet)).await;
     });
 }

@@ -6,6 +6,8 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use ironhub_wire::mqtt::encode::{Encoder, Outgoing, PublishTooLarge};
+use ironhub_wire::mqtt::packet::Ack;
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
@@ -22,6 +24,7 @@ thread_local! {
 /// The output that is not written yet.
 #[derive(Default)]
 pub(super) struct WriteBuffer {
+    encoder: Encoder,
     buffer: Vec<u8>,
     written: usize,
     unflushed: bool,
@@ -32,6 +35,28 @@ pub(super) struct WriteBuffer {
 }
 
 impl WriteBuffer {
+    pub(super) fn new(encoder: Encoder) -> Self {
+        Self { encoder, ..Self::default() }
+    }
+
+    pub(super) fn encoder(&self) -> Encoder {
+        self.encoder
+    }
+
+    #[inline]
+    pub(super) fn ack(&mut self, ack: Ack) {
+        self.encoder().ack(self.end(), ack);
+    }
+
+    pub(super) fn publish(&mut self, publish: Outgoing<'_>) -> Result<(), PublishTooLarge> {
+        self.encoder().publish(self.end(), publish)
+    }
+
+    /// The memory of the output that waits.
+    pub(super) fn bytes(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Returns the buffer, to append packets to it.
     pub(super) fn end(&mut self) -> &mut Vec<u8> {
         if self.buffer.capacity() == 0 {
@@ -99,6 +124,10 @@ impl WriteBuffer {
     }
 
     fn pending(&mut self, took: bool) -> Poll<io::Result<()>> {
+        // A slow client may never take everything, and its buffer must not grow meanwhile.
+        if self.written > self.buffer.len() / 2 {
+            self.buffer.drain(..std::mem::take(&mut self.written));
+        }
         if took || self.stalled_since.is_none() {
             self.stalled_since = Some(Instant::now());
         }

@@ -8,6 +8,7 @@ use arc_swap::ArcSwap;
 use ironhub_domain::auth::{Authority, PeerCertificate, PolicySet, Verdict};
 use ironhub_domain::partition::PartitionLayout;
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::topics::AccessList;
 
 use super::configurations::Configurations;
 use super::disk_share::DiskShares;
@@ -51,6 +52,8 @@ pub(crate) struct NodeFacts {
     /// The automatic device configurations. Replaced at each change.
     pub(crate) configurations: ArcSwap<Configurations>,
     pub(crate) provisioning: ProvisioningFacts,
+    /// The accounts and rules of free topics. Replaced at each change.
+    pub(crate) topic_access: ArcSwap<AccessList>,
     /// Changes that may end sessions of devices behind gateways.
     pub(crate) gateways: GatewayChanges,
     /// The devices that somebody watches.
@@ -81,6 +84,7 @@ impl NodeFacts {
             policies: ArcSwap::from_pointee(policies),
             authorities: ArcSwap::from_pointee(authorities),
             routes: ArcSwap::default(),
+            topic_access: ArcSwap::default(),
             configurations: ArcSwap::default(),
             provisioning: ProvisioningFacts::default(),
             gateways: GatewayChanges::default(),

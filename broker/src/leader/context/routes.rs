@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
+use ironhub_domain::HubError;
 use ironhub_domain::event::{AppProperty, D2cMessage, MessageSource, Origin, TableKey};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{D2C_MESSAGE_BYTES_MAX, ROUTING_ENDPOINTS_MAX};
@@ -182,6 +183,25 @@ impl Routes {
             .filter(|copies| !copies.is_empty())
             .map(|copies| commands::bundle(None, &Self::batches(origin, copies, now)))
             .collect()
+    }
+
+    /// Encodes one message for the logs to which it is routed. Fails if there is one, and the message exceeds its limits.
+    pub(crate) fn encode_batches(
+        &self,
+        origin: &Origin,
+        message: &D2cMessage,
+        now: UnixMs,
+        twin: Option<&dyn Row>,
+    ) -> Result<Vec<(Stream, Bytes)>, HubError> {
+        if self
+            .table
+            .destinations(origin.source, &MessageView::new(message, Some(origin), now, twin))
+            .is_empty()
+        {
+            return Ok(Vec::new());
+        }
+        message.validate()?;
+        Ok(Self::batches(origin, self.copies(origin, message, None, now, twin), now))
     }
 
     /// Encodes a change together with its event. The event is stored in all logs to which it is routed.

@@ -21,6 +21,7 @@ use ironhub_api::requests::registry::*;
 use ironhub_api::requests::splits::*;
 use ironhub_api::requests::steps::*;
 use ironhub_api::requests::tasks::*;
+use ironhub_api::requests::topics::*;
 use ironhub_api::requests::twins::*;
 use ironhub_api::session::Batch;
 use ironhub_api::{Request, wire};
@@ -373,6 +374,29 @@ answers! { leader:
     GetGroup { group } => leader.coordinator()?.record(&group).await;
     ListGroups {} => leader.coordinator()?.list();
     DeleteGroup { group } => leader.coordinator()?.delete(&group).await;
+
+    OpenChannel { partition, node } => leader.ask_shard(partition, move |task| Ok(task.open_channel(node))).await;
+    SendInputs { partition, channel, number, inputs } => leader.call_shard(partition, move |task, reply| task.take_inputs(channel, number, inputs, reply)).await;
+    ReceiveOutputs { partition, channel, number } => leader.call_shard(partition, move |task, reply| task.channels.poll(channel, number, reply)).await;
+    ForwardEnvelopes { forward } => leader.call_shard(forward.destination, |task, reply| task.accept(forward, reply)).await;
+    FlushOutbox { partition } => leader.call_shard(partition, |task, reply| task.flush(reply)).await;
+    ChangeRoutes { change } => leader.change_topic_routes(change).await;
+    StoreRetained { source, messages } => leader.retained().store(source, messages).await;
+    ReadRetained { queries } => leader.retained().find(queries).await;
+    DeleteRetained { filter } => leader.retained().delete(filter, None).await;
+    HasTopicSession { key } => leader.ask_shard(leader.shard_of(&key), move |task| Ok(task.shard.has_session(&key))).await;
+    GetTopicSession { key } => leader.ask_shard(leader.shard_of(&key), move |task| Ok(task.shard.describe_session(&key, task.now()).map(Json))).await;
+    DeleteTopicSession { key } => leader.call_shard(leader.shard_of(&key), |task, reply| task.delete_session(key, reply)).await;
+    ListTopicSessions { partition, first, after, max } => {
+        let found = leader.ask_shard(partition, move |task| Ok(task.shard.list_sessions(first.as_ref(), after.as_ref(), max, task.now())));
+        Ok(found.await?.into_iter().map(|(key, view)| (key, Json(view))).collect())
+    };
+    MeasureShard { partition } => leader.ask_shard(partition, |task| Ok(Json(task.shard.figures()))).await;
+    WatchTopics { key, after } => leader.ask_shard(leader.shard_of(&key), move |task| task.shard.watch(key, after, task.now()).map(Json)).await;
+    GetTopicRules {} => leader.state.read_topic_rules();
+    PutTopicRules { rules, if_match } => leader.topic_access().put_rules(&rules, &if_match).await;
+    PutAccount { name, change, is_new } => leader.topic_access().put_account(name, change, is_new).await;
+    DeleteAccount { name } => leader.topic_access().delete_account(name).await;
 
     AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;
     HoldReceiver { key, claim, admission } => leader.event_logs().hold_receiver(key, claim, admission).await;

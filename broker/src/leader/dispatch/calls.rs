@@ -105,6 +105,7 @@ impl Leader {
     fn find_partition(&self, place: Place<'_>) -> Result<Option<PartitionId>, HubError> {
         Ok(match place {
             Place::Device(device) => Some(self.state.partition_of(device)),
+            Place::Key(key) => Some(self.state.layout().partition_of(key)),
             Place::Partition(id @ PartitionId::Device(number))
                 if number < self.state.layout().total() =>
             {

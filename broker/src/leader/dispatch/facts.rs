@@ -25,7 +25,7 @@ use crate::defects::Defect;
 use crate::leader::context::LEASE_TIME;
 use crate::leader::{HubState, Leader, run_blocking};
 use crate::partition::reader::hub_error;
-use crate::partition::{SystemChanges, records};
+use crate::partition::{SystemChanges, records, topics};
 
 /// Interval between renewals of the lease.
 const RENEW_EVERY: Duration = Duration::from_millis(200);
@@ -37,7 +37,7 @@ const GRANT_EVERY: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_millis(50);
 
 /// The documents that are facts.
-const KINDS: [DocumentKind; 8] = [
+const KINDS: [DocumentKind; 10] = [
     DocumentKind::Layout,
     DocumentKind::Settings,
     DocumentKind::Routing,
@@ -45,6 +45,8 @@ const KINDS: [DocumentKind; 8] = [
     DocumentKind::EnrollmentGroup,
     DocumentKind::LinkedHub,
     DocumentKind::DeviceAuthority,
+    DocumentKind::Account,
+    DocumentKind::TopicRules,
     DocumentKind::SharedFile,
 ];
 
@@ -168,6 +170,7 @@ impl Leader {
         &self,
         version: FactsVersion,
     ) -> Result<(), HubError> {
+        self.state.topics.require_routes(version.routes);
         if self.state.load_facts()? == version.digest {
             return Ok(());
         }
@@ -206,7 +209,10 @@ impl Leader {
 
     fn current_version(&self) -> Result<FactsVersion, HubError> {
         let digest = self.state.load_facts()?;
+        let routes = topics::read_routes_version(self.state.store()).map_err(hub_error)?;
+        self.state.topics.require_routes(routes);
         Ok(FactsVersion {
+            routes,
             index: *self.state.partition(PartitionId::System).applied_index().borrow(),
             digest,
         })
@@ -264,6 +270,11 @@ impl Leader {
                 }
             }
         };
-        tokio::join!(refresh, review, self.gateways().follow_gateways());
+        tokio::join!(
+            refresh,
+            review,
+            self.gateways().follow_gateways(),
+            self.follow_topic_routes()
+        );
     }
 }

@@ -23,6 +23,7 @@ use crate::leader::event_source::{Cursors, EventTimes};
 use crate::leader::provisioning::ProvisioningState;
 use crate::leader::query::QueryLimits;
 use crate::leader::system::SystemScope;
+use crate::leader::topics::TopicState;
 use crate::links::{Links, Network};
 use crate::partition::reader::hub_error;
 use crate::partition::{EventReader, Partition, Partitions, SystemChanges, Watermarks, records};
@@ -51,6 +52,7 @@ pub struct HubState {
     pub(crate) cursors: Cursors,
     pub(in crate::leader) event_times: EventTimes,
     pub(crate) provisioning: ProvisioningState,
+    pub(in crate::leader) topics: TopicState,
     /// Set while the frontends run.
     pub(crate) services: ArcSwapOption<Box<dyn NodeServices>>,
     /// Locked while facts are loaded, so that an older state never replaces a newer one.
@@ -85,6 +87,7 @@ impl HubState {
             cursors: Cursors::default(),
             event_times: EventTimes::default(),
             provisioning: ProvisioningState::default(),
+            topics: TopicState::default(),
             services: ArcSwapOption::empty(),
             loaded: Mutex::default(),
             documents: DocumentKind::ALL.map(|_| watch::Sender::new(0)),
@@ -216,6 +219,7 @@ impl HubState {
             DocumentKind::Routing => self.refresh_routes(),
             DocumentKind::Settings => self.refresh_settings(),
             DocumentKind::Layout => self.refresh_layout(),
+            DocumentKind::Account | DocumentKind::TopicRules => self.refresh_topic_access(),
             DocumentKind::EnrollmentGroup
             | DocumentKind::LinkedHub
             | DocumentKind::DeviceAuthority => self.refresh_provisioning(kind),

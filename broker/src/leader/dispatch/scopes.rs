@@ -82,6 +82,7 @@ impl Leader {
             passivate(&directory, idle),
             trim(&self.state, context.partition()),
             follow_tags(context),
+            self.run_shard(context.clone(), patience),
             self.splits().end_outdated_term(context),
             self.configurator().review_partition(partition),
         );

@@ -12,6 +12,7 @@ use ironhub_domain::job::transfer::TransferJob;
 use ironhub_domain::kafka::GroupRecord;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::topics::{Account, RuleList};
 
 use super::SystemRecords;
 use crate::clock;
@@ -64,6 +65,22 @@ impl Body for GroupRecord {
 
     fn id(&self) -> &str {
         &self.name
+    }
+}
+
+impl Body for Account {
+    const KIND: DocumentKind = DocumentKind::Account;
+
+    fn id(&self) -> &str {
+        &self.name
+    }
+}
+
+impl Body for RuleList {
+    const KIND: DocumentKind = DocumentKind::TopicRules;
+
+    fn id(&self) -> &str {
+        "rules"
     }
 }
 

@@ -49,6 +49,8 @@ pub(crate) struct SystemScope {
     pub(super) hierarchy: Mutex<()>,
     /// Locked while the positions of consumer groups are stored.
     pub(super) positions: Mutex<()>,
+    /// Locked while the rules or an account of free topics change.
+    pub(super) topic_access: Mutex<()>,
     /// Locked while the layout of the partitions changes.
     layout: Mutex<()>,
 }
@@ -69,6 +71,7 @@ impl SystemScope {
             transfers: Mutex::default(),
             hierarchy: Mutex::default(),
             positions: Mutex::default(),
+            topic_access: Mutex::default(),
             layout: Mutex::default(),
         })
     }
@@ -111,6 +114,7 @@ impl Leader {
             self.system_records().follow_doublings(),
             self.event_logs().keep_positions(),
             self.devices().measure_troubles(),
+            self.retained().maintain(),
         );
     }
 

@@ -134,6 +134,6 @@ impl FileHost for Host {
     }
 
     fn take_changes(&self) -> Option<Vec<FileChange>> {
-        self.replicas.watermarks().take_files()
+        self.replicas.watermarks().files.take()
     }
 }

@@ -88,6 +88,16 @@ kinds! {
     0x76 STAGING: Keep,
     0x77 BLOCK: Keep,
     0x78 FILE: Keep,
+    // Each shard deletes the rows of the other one when it loads them.
+    0x80 TOPIC_ROW: Share,
+    0x81 TOPIC_BODY: Share,
+    // These are in the system partition.
+    0x82 TOPIC_ROUTES_VERSION: Keep,
+    0x83 TOPIC_ROUTE_STATE: Keep,
+    0x84 TOPIC_ROUTE: Keep,
+    0x85 RETAINED: Keep,
+    0x86 RETAINED_USAGE: Keep,
+    0x87 RETAINED_POSITION: Keep,
 }
 
 /// In the event area: rows of the built-in endpoint.

@@ -169,7 +169,9 @@ fn sessions_and_uploads_are_stored() {
             kind: FilterKind::Methods,
             filter: "$iothub/methods/POST/#".into(),
             qos: 1,
+            identifier: 0,
         }],
+        expiry_seconds: None,
     };
     let put = |session| Command::PutSession { identity: identity("d"), session };
     let ticket =
@@ -275,9 +277,9 @@ fn commands_can_be_decoded() {
     ];
     let subscriptions = kinds
         .into_iter()
-        .map(|kind| Subscription { kind, filter: format!("{kind:?}/#"), qos: 1 })
+        .map(|kind| Subscription { kind, filter: format!("{kind:?}/#"), qos: 1, identifier: 7 })
         .collect();
-    let session = Some(StoredSession { subscriptions });
+    let session = Some(StoredSession { subscriptions, expiry_seconds: Some(60) });
     all.push(Command::PutSession { identity: module, session });
     for command in all {
         let bytes = commands::encode(&command);

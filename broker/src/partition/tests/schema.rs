@@ -44,6 +44,10 @@ fn build_schema() -> Schema {
     schema.add_root::<DeviceAuthority>("body of the device authority document");
     schema.add_root::<StoredPositions>("body of a positions document");
     schema.add_root::<GroupRecord>("body of a Kafka group document");
+    schema.add_root::<ironhub_api::commands::TopicCommand>("command of free topics");
+    schema.add_root::<ironhub_domain::topics::Account>("body of an account document");
+    schema
+        .add_root::<ironhub_domain::topics::RuleList>("body of the document with the topic rules");
     schema.add_root::<Continuation>("continuation token");
     schema.add_root::<crate::node::backup::format::BackupEntry>("entry of a backup");
     describe_calls(&mut schema);

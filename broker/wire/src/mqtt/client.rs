@@ -7,7 +7,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use super::decode::{DecodeError, Input, publish};
 use super::encode::remaining_length;
 use super::framer::{Frame, PACKET_BYTES_MAX, PacketType};
-use super::packet::{Delivery, PacketId, QoS};
+use super::packet::{Delivery, PacketId, QoS, Version};
 
 /// The fields of a CONNECT without a will message.
 #[derive(Clone, Copy, Debug)]
@@ -153,7 +153,7 @@ fn read(first: u8, body: Bytes) -> Result<HubPacket, HubPacketError> {
         }
         0x30..=0x3f => {
             let frame = Frame { kind: PacketType::Publish, flags: first & 0x0f, body };
-            let read = publish(&frame)?;
+            let read = publish(&frame, Version::V311)?;
             let topic = read.topic.to_owned();
             let delivery = read.delivery;
             return Ok(HubPacket::Publish { topic, delivery, payload: read.payload });
@@ -174,9 +174,10 @@ fn read(first: u8, body: Bytes) -> Result<HubPacket, HubPacketError> {
 #[cfg(test)]
 mod tests {
     use super::super::decode::decode;
-    use super::super::encode;
+    use super::super::encode::{self, Encoder, Outgoing};
     use super::super::framer::next_frame;
-    use super::super::packet::Packet;
+    use super::super::packet::{AckKind, Packet};
+    use super::super::reason::ReasonCode;
     use super::*;
 
     fn frame(bytes: BytesMut) -> Frame {
@@ -202,7 +203,9 @@ mod tests {
         let mut out = BytesMut::new();
         connect(&mut out, &login).unwrap();
         let frame_of_connect = frame(out);
-        let Ok(Packet::Connect(read)) = decode(&frame_of_connect) else { panic!("no CONNECT") };
+        let Ok(Packet::Connect(read)) = decode(&frame_of_connect, Version::V311) else {
+            panic!("no CONNECT")
+        };
         assert_eq!((read.client_id, read.username), ("dev1", Some(login.username)));
         assert_eq!((read.password, read.keep_alive), (Some(&b"token"[..]), 240));
         assert!(!read.clean_session && read.will.is_none());
@@ -210,20 +213,22 @@ mod tests {
         let mut out = BytesMut::new();
         subscribe(&mut out, id(7), &[("a/#", QoS::AtLeastOnce), ("b/#", QoS::AtMostOnce)]).unwrap();
         let frame_of_subscribe = frame(out);
-        match decode(&frame_of_subscribe) {
+        match decode(&frame_of_subscribe, Version::V311) {
             Ok(Packet::Subscribe { id: found, filters }) => {
                 assert_eq!(found, id(7));
-                let filters: Vec<_> = filters.collect();
+                let filters: Vec<_> =
+                    filters.map(|(filter, options)| (filter, options.qos)).collect();
                 assert_eq!(filters, [("a/#", QoS::AtLeastOnce), ("b/#", QoS::AtMostOnce)]);
             }
             other => panic!("{other:?}"),
         }
-        for (write, expected) in
-            [(pingreq as fn(&mut BytesMut), Packet::Pingreq), (disconnect, Packet::Disconnect)]
-        {
+        for (write, expected) in [
+            (pingreq as fn(&mut BytesMut), Packet::Pingreq),
+            (disconnect, Packet::Disconnect { code: ReasonCode::SUCCESS, session_expiry: None }),
+        ] {
             let mut out = BytesMut::new();
             write(&mut out);
-            assert_eq!(decode(&frame(out)), Ok(expected));
+            assert_eq!(decode(&frame(out), Version::V311), Ok(expected));
         }
     }
 
@@ -245,14 +250,16 @@ mod tests {
     #[test]
     fn device_decodes_the_packets_of_the_hub_in_pieces_of_any_size() {
         let mut bytes = BytesMut::new();
-        encode::connack(&mut bytes, encode::ConnackCode::Accepted, true);
-        encode::connack(&mut bytes, encode::ConnackCode::NotAuthorized, false);
-        encode::suback(&mut bytes, id(7), &[Some(QoS::AtLeastOnce), None]);
-        encode::puback(&mut bytes, id(513));
+        let encoder = Encoder::default();
+        encoder.connack(&mut bytes, ReasonCode::SUCCESS, true, &[]);
+        encoder.connack(&mut bytes, ReasonCode::NOT_AUTHORIZED, false, &[]);
+        let codes = [ReasonCode::granted(QoS::AtLeastOnce), ReasonCode::NOT_AUTHORIZED];
+        encoder.suback(&mut bytes, id(7), &codes);
+        encoder.ack(&mut bytes, AckKind::Puback.of(id(513)));
         encode::pingresp(&mut bytes);
         let delivery = Delivery::AtLeastOnce(id(9));
-        encode::publish_header(&mut bytes, "a/b", delivery, true, false, 200).unwrap();
-        bytes.put_bytes(7, 200);
+        let repeated = Outgoing { dup: true, ..Outgoing::new("a/b", delivery, &[7; 200]) };
+        encoder.publish(&mut bytes, repeated).unwrap();
         let expected = [
             HubPacket::Connack { session_present: true, code: 0 },
             HubPacket::Connack { session_present: false, code: 5 },

@@ -2,53 +2,41 @@
 
 use bytes::BufMut;
 
-use super::packet::{Delivery, PacketId, QoS};
+use super::packet::{Ack, Delivery, PacketId, Version};
+use super::reason::ReasonCode;
 
-/// The return code of CONNACK (MQTT 3.1.1 3.2.2.3). The hub does not use codes 2 and 4, because SDKs stop reconnecting
-/// after them (device-protocols.md 2.2).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ConnackCode {
-    Accepted = 0,
-    UnacceptableProtocol = 1,
-    /// Clients try again later.
-    ServerUnavailable = 3,
-    /// The credentials, the client id or the user name are wrong.
-    NotAuthorized = 5,
+/// Largest remaining length (MQTT 3.1.1 2.2.3).
+pub const REMAINING_LENGTH_MAX: usize = 268_435_455;
+
+/// Writes packets for one peer. For MQTT 3.1.1, which is the default, it omits properties and reason codes.
+#[derive(Clone, Copy, Debug)]
+pub struct Encoder {
+    pub version: Version,
+    /// The Maximum Packet Size of the peer.
+    pub packet_bytes_max: u32,
 }
 
-/// Ignores `session_present` unless the code is [`ConnackCode::Accepted`] (MQTT 3.1.1 3.2.2.2).
-pub fn connack(out: &mut impl BufMut, code: ConnackCode, session_present: bool) {
-    let code = code as u8;
-    out.put_slice(&[0x20, 2, u8::from(session_present && code == 0), code]);
+impl Default for Encoder {
+    fn default() -> Self {
+        Self { version: Version::V311, packet_bytes_max: u32::MAX }
+    }
 }
 
-/// Appends a CONNACK of MQTT 5 with reason code 0x84, unsupported protocol version (MQTT 5.0 3.2.2.2).
-pub fn connack_v5_unsupported(out: &mut impl BufMut) {
-    // Flags, reason code, length of the properties.
-    out.put_slice(&[0x20, 3, 0, 0x84, 0]);
+/// A PUBLISH to write.
+#[derive(Clone, Copy, Debug)]
+pub struct Outgoing<'a> {
+    pub topic: &'a str,
+    pub delivery: Delivery,
+    pub dup: bool,
+    pub retain: bool,
+    /// Encoded, without their length.
+    pub properties: &'a [u8],
+    pub payload: &'a [u8],
 }
 
-pub fn puback(out: &mut impl BufMut, id: PacketId) {
-    let [high, low] = id.get().to_be_bytes();
-    out.put_slice(&[0x40, 2, high, low]);
-}
-
-pub fn unsuback(out: &mut impl BufMut, id: PacketId) {
-    let [high, low] = id.get().to_be_bytes();
-    out.put_slice(&[0xb0, 2, high, low]);
-}
-
-pub fn pingresp(out: &mut impl BufMut) {
-    out.put_slice(&[0xd0, 0]);
-}
-
-/// `codes` contains the granted QoS of each filter, or `None` if it is refused (0x80).
-pub fn suback(out: &mut impl BufMut, id: PacketId, codes: &[Option<QoS>]) {
-    out.put_u8(0x90);
-    remaining_length(out, 2 + codes.len());
-    out.put_u16(id.get());
-    for code in codes {
-        out.put_u8(code.map_or(0x80, QoS::bits));
+impl<'a> Outgoing<'a> {
+    pub fn new(topic: &'a str, delivery: Delivery, payload: &'a [u8]) -> Self {
+        Self { topic, delivery, dup: false, retain: false, properties: &[], payload }
     }
 }
 
@@ -56,42 +44,121 @@ pub fn suback(out: &mut impl BufMut, id: PacketId, codes: &[Option<QoS>]) {
 pub enum PublishTooLarge {
     #[error("topic has {0} bytes, at most 65535 are allowed")]
     Topic(usize),
-    #[error("packet has {0} bytes, at most {REMAINING_LENGTH_MAX} are allowed")]
+    #[error("packet has {0} bytes, more than the receiver accepts")]
     Packet(usize),
 }
 
-/// Largest remaining length (MQTT 3.1.1 2.2.3).
-pub const REMAINING_LENGTH_MAX: usize = 268_435_455;
+impl Encoder {
+    /// Ignores `session_present` in a refusal (MQTT 3.1.1 3.2.2.2).
+    pub fn connack(
+        self,
+        out: &mut impl BufMut,
+        code: ReasonCode,
+        session_present: bool,
+        properties: &[u8],
+    ) {
+        out.put_u8(0x20);
+        remaining_length(out, 2 + self.measure(properties));
+        out.put_u8((session_present && !code.is_error()).into());
+        out.put_u8(if self.version == Version::V5 { code.0 } else { code.return_code() });
+        self.write_properties(out, properties);
+    }
 
-/// Appends a PUBLISH without its payload. The caller sends `payload_len` bytes of payload after it, so that large
-/// payloads are not copied. Writes nothing if it returns an error.
-pub fn publish_header(
-    out: &mut impl BufMut,
-    topic: &str,
-    delivery: Delivery,
-    dup: bool,
-    retain: bool,
-    payload_len: usize,
-) -> Result<(), PublishTooLarge> {
-    let topic_len = u16::try_from(topic.len()).map_err(|_| PublishTooLarge::Topic(topic.len()))?;
-    let (qos, id) = match delivery {
-        Delivery::AtMostOnce => (QoS::AtMostOnce, None),
-        Delivery::AtLeastOnce(id) => (QoS::AtLeastOnce, Some(id)),
-        Delivery::ExactlyOnce(id) => (QoS::ExactlyOnce, Some(id)),
-    };
-    let before = 2 + topic.len() + if id.is_some() { 2 } else { 0 };
-    let length = before.saturating_add(payload_len);
-    if REMAINING_LENGTH_MAX < length {
-        return Err(PublishTooLarge::Packet(length));
+    #[inline]
+    pub fn ack(self, out: &mut impl BufMut, Ack { kind, id, code }: Ack) {
+        let [high, low] = id.get().to_be_bytes();
+        if self.version == Version::V311 || code == ReasonCode::SUCCESS {
+            out.put_slice(&[kind as u8, 2, high, low]);
+        } else {
+            out.put_slice(&[kind as u8, 3, high, low, code.0]);
+        }
     }
-    out.put_u8(0x30 | u8::from(dup) << 3 | qos.bits() << 1 | u8::from(retain));
-    remaining_length(out, length);
-    out.put_u16(topic_len);
-    out.put_slice(topic.as_bytes());
-    if let Some(id) = id {
+
+    pub fn suback(self, out: &mut impl BufMut, id: PacketId, codes: &[ReasonCode]) {
+        self.write_codes(out, 0x90, id, codes);
+    }
+
+    pub fn unsuback(self, out: &mut impl BufMut, id: PacketId, codes: &[ReasonCode]) {
+        self.write_codes(out, 0xb0, id, if self.version == Version::V5 { codes } else { &[] });
+    }
+
+    fn write_codes(
+        self,
+        out: &mut impl BufMut,
+        first_byte: u8,
+        id: PacketId,
+        codes: &[ReasonCode],
+    ) {
+        out.put_u8(first_byte);
+        remaining_length(out, 2 + self.measure(&[]) + codes.len());
         out.put_u16(id.get());
+        self.write_properties(out, &[]);
+        for code in codes {
+            out.put_u8(if self.version == Version::V5 {
+                code.0
+            } else {
+                code.0.min(ReasonCode::UNSPECIFIED.0)
+            });
+        }
     }
-    Ok(())
+
+    /// A server of MQTT 3.1.1 can only close the connection.
+    pub fn disconnect(self, out: &mut impl BufMut, code: ReasonCode) {
+        if self.version == Version::V5 {
+            out.put_slice(&[0xe0, 1, code.0]);
+        }
+    }
+
+    /// Writes nothing if it returns an error.
+    #[inline]
+    pub fn publish(
+        self,
+        out: &mut impl BufMut,
+        publish: Outgoing<'_>,
+    ) -> Result<(), PublishTooLarge> {
+        let Outgoing { topic, delivery, dup, retain, properties, payload } = publish;
+        let topic_len =
+            u16::try_from(topic.len()).map_err(|_| PublishTooLarge::Topic(topic.len()))?;
+        let id = delivery.ack().map(|ack| ack.id);
+        let length =
+            2 + topic.len() + id.map_or(0, |_| 2) + self.measure(properties) + payload.len();
+        let size = 1 + with_length(length);
+        if REMAINING_LENGTH_MAX < length || (self.packet_bytes_max as usize) < size {
+            return Err(PublishTooLarge::Packet(size));
+        }
+        out.put_u8(0x30 | u8::from(dup) << 3 | delivery.qos().bits() << 1 | u8::from(retain));
+        remaining_length(out, length);
+        out.put_u16(topic_len);
+        out.put_slice(topic.as_bytes());
+        if let Some(id) = id {
+            out.put_u16(id.get());
+        }
+        self.write_properties(out, properties);
+        out.put_slice(payload);
+        Ok(())
+    }
+
+    #[inline]
+    fn measure(self, properties: &[u8]) -> usize {
+        if self.version == Version::V5 { with_length(properties.len()) } else { 0 }
+    }
+
+    fn write_properties(self, out: &mut impl BufMut, properties: &[u8]) {
+        if self.version == Version::V5 {
+            remaining_length(out, properties.len());
+            out.put_slice(properties);
+        }
+    }
+}
+
+/// The size of a field of these bytes together with its variable length.
+#[inline]
+fn with_length(bytes: usize) -> usize {
+    bytes + 1 + bytes.max(1).ilog2() as usize / 7
+}
+
+pub fn pingresp(out: &mut impl BufMut) {
+    out.put_slice(&[0xd0, 0]);
 }
 
 /// Returns the size of the first packet in `bytes`, or the length of `bytes` if its header is incomplete.

@@ -15,7 +15,7 @@ pub const CONNECT_BYTES_MAX: usize = 65_537 + 32 * 1024;
 /// An invalid fixed header. The connection must close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// A reserved type (MQTT 3.1.1 2.2.1), a packet that only servers send, or one of QoS 2.
+    /// A reserved type (MQTT 3.1.1 2.2.1), a packet that only servers send, or AUTH, which needs an authentication method.
     #[error("packet type {0} is not allowed")]
     Type(u8),
     /// MQTT 3.1.1 2.2.2.
@@ -34,6 +34,9 @@ pub enum PacketType {
     Connect,
     Publish,
     Puback,
+    Pubrec,
+    Pubrel,
+    Pubcomp,
     Subscribe,
     Unsubscribe,
     Pingreq,
@@ -99,6 +102,9 @@ fn first_byte(byte: u8) -> Result<(PacketType, u8), FrameError> {
         1 => (PacketType::Connect, Some(0)),
         3 => (PacketType::Publish, None),
         4 => (PacketType::Puback, Some(0)),
+        5 => (PacketType::Pubrec, Some(0)),
+        6 => (PacketType::Pubrel, Some(2)),
+        7 => (PacketType::Pubcomp, Some(0)),
         8 => (PacketType::Subscribe, Some(2)),
         10 => (PacketType::Unsubscribe, Some(2)),
         12 => (PacketType::Pingreq, Some(0)),

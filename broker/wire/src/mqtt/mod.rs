@@ -1,4 +1,4 @@
-//! MQTT 3.1.1 with the topics of Azure IoT Hub: packets, topics, user names and property bags.
+//! MQTT 3.1.1 and 5 with the topics of Azure IoT Hub: packets, topics, user names and property bags.
 //!
 //! [`framer`] splits the input into frames. [`decode`] turns a frame into a [`packet::Packet`], which borrows from it.
 //! [`encode`] writes the packets of the server. [`username`], [`hub_topic`] and [`property_bag`] parse the text fields.
@@ -16,7 +16,9 @@ pub mod framer;
 pub mod hub_topic;
 pub mod packet;
 pub mod percent;
+pub mod properties;
 pub mod property_bag;
+pub mod reason;
 pub mod username;
 
 #[cfg(test)]

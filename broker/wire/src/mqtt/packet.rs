@@ -5,6 +5,15 @@ use std::num::NonZeroU16;
 use bytes::Bytes;
 
 use super::decode::Filters;
+use super::properties::Properties;
+use super::reason::ReasonCode;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Version {
+    #[default]
+    V311,
+    V5,
+}
 
 /// Must not be 0 (MQTT 3.1.1 2.3.1).
 pub type PacketId = NonZeroU16;
@@ -15,7 +24,7 @@ pub enum QoS {
     AtMostOnce = 0,
     /// QoS 1.
     AtLeastOnce = 1,
-    /// QoS 2, which the hub does not support (device-protocols.md 2.7).
+    /// QoS 2, which only free topics support (device-protocols.md 2.7).
     ExactlyOnce = 2,
 }
 
@@ -35,46 +44,79 @@ impl QoS {
     }
 }
 
-/// A packet from a client. PUBREC, PUBREL and PUBCOMP are rejected, because the hub does not support QoS 2.
+/// A packet from a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet<'a> {
     Connect(Connect<'a>),
     /// CONNECT of MQTT 3.1. The hub refuses it with code 5 if the credentials are wrong, and otherwise with code 1
     /// (MQTT 3.1.1 3.1.2.2).
     ConnectV31(Connect<'a>),
-    /// CONNECT of another version. The fields after the protocol level are ignored.
-    UnsupportedVersion(UnsupportedVersion),
+    /// CONNECT with this unknown protocol level, or a malformed one of MQTT 3.1. Reply with code 1 (MQTT 3.1.1 3.1.2.2).
+    UnsupportedVersion(u8),
     Publish(Publish<'a>),
-    Puback(PacketId),
+    Ack(Ack),
     Subscribe {
         id: PacketId,
-        /// At least one filter, with the requested QoS.
+        /// At least one filter, with its options.
         filters: Filters<'a>,
     },
     Unsubscribe {
         id: PacketId,
-        /// At least one filter. The QoS has no meaning.
+        /// At least one filter. The options have no meaning.
         filters: Filters<'a>,
     },
     Pingreq,
-    Disconnect,
+    Disconnect {
+        /// With any other code than success, the will is published.
+        code: ReasonCode,
+        session_expiry: Option<u32>,
+    },
 }
 
-/// An unsupported protocol version. It determines the format of the CONNACK that refuses the connection.
+/// The same in both directions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UnsupportedVersion {
-    /// An unknown protocol level, or a malformed CONNECT of MQTT 3.1. Reply with code 1 (MQTT 3.1.1 3.1.2.2).
-    Level(u8),
-    /// Reply with a CONNACK of MQTT 5 with reason code 0x84 (device-protocols.md 2.14).
-    Five,
+pub struct Ack {
+    pub kind: AckKind,
+    pub id: PacketId,
+    pub code: ReasonCode,
+}
+
+/// Its value is the first byte of the packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AckKind {
+    Puback = 0x40,
+    Pubrec = 0x50,
+    Pubrel = 0x62,
+    Pubcomp = 0x70,
+}
+
+impl AckKind {
+    /// The packet for a success.
+    pub fn of(self, id: PacketId) -> Ack {
+        Ack { kind: self, id, code: ReasonCode::SUCCESS }
+    }
+}
+
+/// MQTT 5.0 §3.8.3.1. MQTT 3.1.1 has only the QoS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FilterOptions {
+    pub qos: QoS,
+    pub no_local: bool,
+    pub retain_as_published: bool,
+    /// 0, 1 or 2.
+    pub retain_handling: u8,
+    pub identifier: Option<u32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connect<'a> {
+    pub version: Version,
+    pub properties: Properties<'a>,
+    /// Clean Start in MQTT 5.
     pub clean_session: bool,
     /// In seconds. 0 turns it off.
     pub keep_alive: u16,
-    /// MQTT allows an empty client id, but the hub refuses it.
+    /// Only an account may leave it empty.
     pub client_id: &'a str,
     pub will: Option<Will<'a>>,
     pub username: Option<&'a str>,
@@ -84,6 +126,7 @@ pub struct Connect<'a> {
 /// The will message, which is published when the connection ends without DISCONNECT.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Will<'a> {
+    pub properties: Properties<'a>,
     pub topic: &'a str,
     /// At most 65535 bytes.
     pub payload: Bytes,
@@ -97,7 +140,8 @@ pub struct Publish<'a> {
     pub dup: bool,
     pub retain: bool,
     pub delivery: Delivery,
-    /// Not empty. May contain `+` and `#`. MQTT forbids them in topic names, but they occur in device ids and in
+    pub properties: Properties<'a>,
+    /// Empty only with a topic alias. May contain `+` and `#`. MQTT forbids them in topic names, but they occur in device ids and in
     /// property values that some SDKs do not encode (device-protocols.md 1.1, 2.6).
     pub topic: &'a str,
     /// A slice of the frame.
@@ -110,4 +154,24 @@ pub enum Delivery {
     AtMostOnce,
     AtLeastOnce(PacketId),
     ExactlyOnce(PacketId),
+}
+
+impl Delivery {
+    pub fn qos(self) -> QoS {
+        match self {
+            Self::AtMostOnce => QoS::AtMostOnce,
+            Self::AtLeastOnce(_) => QoS::AtLeastOnce,
+            Self::ExactlyOnce(_) => QoS::ExactlyOnce,
+        }
+    }
+
+    /// The packet with which the receiver answers.
+    #[inline]
+    pub fn ack(self) -> Option<Ack> {
+        match self {
+            Self::AtMostOnce => None,
+            Self::AtLeastOnce(id) => Some(AckKind::Puback.of(id)),
+            Self::ExactlyOnce(id) => Some(AckKind::Pubrec.of(id)),
+        }
+    }
 }

@@ -8,3 +8,4 @@ mod refusals;
 mod round_trips;
 mod topics;
 mod usernames;
+mod version5;

@@ -1,13 +1,15 @@
-//! The input of an MQTT connection.
+//! The input of an MQTT connection, read as MQTT 3.1.1 and as MQTT 5.
 //!
 //! Checks that the frames do not depend on how the input is split, and that decoded packets match the input.
 
 use bytes::{Bytes, BytesMut};
 use ironhub_wire::mqtt::decode::decode;
+use ironhub_wire::mqtt::encode::{Encoder, Outgoing};
 use ironhub_wire::mqtt::framer::{Frame, FrameError, next_frame, packet_size};
 use ironhub_wire::mqtt::hub_topic::{parse_filter, parse_telemetry_topic};
-use ironhub_wire::mqtt::packet::{Packet, Publish};
-use ironhub_wire::mqtt::{encode, property_bag, username};
+use ironhub_wire::mqtt::packet::{Packet, Publish, Version};
+use ironhub_wire::mqtt::properties::Properties;
+use ironhub_wire::mqtt::{property_bag, username};
 
 const LIMIT: usize = 4096;
 
@@ -19,8 +21,10 @@ pub fn run(data: &[u8]) {
     let decoded: usize = frames.iter().map(|frame| frame.body.len()).sum();
     assert!(decoded <= bytes.len(), "frames are larger than the input");
     for frame in &frames {
-        if let Ok(packet) = decode(frame) {
-            check_packet(frame, &packet);
+        for version in [Version::V311, Version::V5] {
+            if let Ok(packet) = decode(frame, version) {
+                check_packet(frame, &packet, version);
+            }
         }
     }
 }
@@ -48,7 +52,7 @@ fn frames(bytes: &[u8], piece: usize) -> (Vec<Frame>, Result<usize, FrameError>)
     (frames, Ok(buffer.len()))
 }
 
-fn check_packet(frame: &Frame, packet: &Packet<'_>) {
+fn check_packet(frame: &Frame, packet: &Packet<'_>, version: Version) {
     match packet {
         Packet::Connect(connect) => {
             let names = connect.username.map(|name| username::parse(name, connect.client_id));
@@ -57,7 +61,9 @@ fn check_packet(frame: &Frame, packet: &Packet<'_>) {
             }
         }
         Packet::Publish(publish) => {
-            assert_eq!(encoded_body(publish), frame.body);
+            assert_eq!(encoded_body(publish, version), frame.body);
+            let forwarded = publish.properties.to_forwarded();
+            assert_eq!(Properties::from_forwarded(&forwarded).to_forwarded(), forwarded);
             if let Some(topic) = parse_telemetry_topic(publish.topic) {
                 assert!(publish.topic.ends_with(topic.bag));
                 property_bag::pairs(topic.bag).for_each(drop);
@@ -73,19 +79,27 @@ fn check_packet(frame: &Frame, packet: &Packet<'_>) {
         }
         Packet::ConnectV31(_)
         | Packet::UnsupportedVersion(_)
-        | Packet::Puback(_)
+        | Packet::Ack(_)
         | Packet::Pingreq
-        | Packet::Disconnect => {}
+        | Packet::Disconnect { .. } => {}
     }
 }
 
 /// Encodes a packet and returns its body. The header is not compared, because the remaining length in the input may
 /// have redundant bytes.
-fn encoded_body(publish: &Publish<'_>) -> Bytes {
-    let Publish { dup, retain, delivery, topic, payload } = publish;
+fn encoded_body(publish: &Publish<'_>, version: Version) -> Bytes {
+    let mut properties = Vec::new();
+    for (property, value) in publish.properties.iter() {
+        property.write(value, &mut properties);
+    }
+    let outgoing = Outgoing {
+        dup: publish.dup,
+        retain: publish.retain,
+        properties: &properties,
+        ..Outgoing::new(publish.topic, publish.delivery, &publish.payload)
+    };
     let mut out = Vec::new();
-    encode::publish_header(&mut out, topic, *delivery, *dup, *retain, payload.len()).unwrap();
-    out.extend_from_slice(payload);
+    Encoder { version, ..Encoder::default() }.publish(&mut out, outgoing).unwrap();
     let mut out = Bytes::from(out);
     let Ok(Some(frame)) = next_frame(&mut out, LIMIT + 8) else { panic!("cannot read it") };
     frame.body

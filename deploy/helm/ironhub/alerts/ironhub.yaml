@@ -289,6 +289,23 @@ groups:
         annotations:
           summary: Messages for the endpoint {{ $labels.endpoint }} of {{ $labels.job }} were dropped
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/messages-dropped.md
+      - alert: IronhubTopicMessagesDropped
+        # The other reasons follow from the choices of clients, or from the rules.
+        expr: sum by (job, reason) (increase(ironhub_topics_dropped_total{reason=~"queue_full|partition_full"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Messages for subscribers of {{ $labels.job }} were dropped ({{ $labels.reason }})
+          description: A subscriber of free topics is offline or too slow.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/topic-messages-dropped.md
+      - alert: IronhubTopicsStalled
+        # The range bridges a change of a leader.
+        expr: sum by (job) (max_over_time(ironhub_topics_stalled_partitions[1m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} cannot pass messages on to subscribers"
+          description: Accepted messages of free topics wait on disk. When too many wait, publishers get no acknowledgements.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/topics-stalled.md
       - alert: IronhubProvisioningFailing
         # Only devices with valid credentials cause these results, so that strangers cannot raise the alert.
         expr: |

@@ -34,6 +34,10 @@ not restart its first node. */}}
 - name: IRONHUB_{{ $name }}_LISTEN
   value: {{ printf "%s:%s" $.Values.listenAddress $port | quote }}
 {{- end }}
+{{- if (.Values.plainMqtt).enabled }}
+- name: IRONHUB_MQTT_LISTEN
+  value: {{ printf "%s:1883" .Values.listenAddress | quote }}
+{{- end }}
 {{- if .Values.gateway.enabled }}
 - name: IRONHUB_GATEWAY_LISTEN
   value: {{ printf "%s:7443" .Values.listenAddress | quote }}

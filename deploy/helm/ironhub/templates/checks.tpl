@@ -59,6 +59,12 @@
 {{- if and (or .networkPolicy.clients .networkPolicy.monitoring) (not .networkPolicy.enabled) -}}
 {{- fail "networkPolicy.clients and networkPolicy.monitoring: require networkPolicy.enabled: true" -}}
 {{- end -}}
+{{- if and (.plainMqtt).clients (not .networkPolicy.enabled) -}}
+{{- fail "plainMqtt.clients: requires networkPolicy.enabled: true" -}}
+{{- end -}}
+{{- if and (.plainMqtt).nodePort (eq .plainMqtt.serviceType "ClusterIP") -}}
+{{- fail "plainMqtt.nodePort: requires plainMqtt.serviceType: NodePort or LoadBalancer" -}}
+{{- end -}}
 {{- range $key := list "loadBalancerSourceRanges" "loadBalancerClass" -}}
 {{- if and (index $.Values.service $key) (ne $.Values.service.type "LoadBalancer") -}}
 {{- fail (printf "service.%s: requires service.type: LoadBalancer" $key) -}}

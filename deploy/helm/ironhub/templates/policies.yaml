@@ -32,6 +32,13 @@ spec:
               {{- include "ironhub.selector" $ | nindent 14 }}
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if (.Values.plainMqtt).enabled }}
+    - ports: [{port: mqtt}]
+      {{- with .Values.plainMqtt.clients | default .Values.networkPolicy.clients }}
+      from:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     - ports: [{port: cluster}]
       from:
         - podSelector:

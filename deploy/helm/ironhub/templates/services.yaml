@@ -24,6 +24,32 @@ spec:
     - {name: amqps, port: 5671, targetPort: amqps{{ with .Values.service.nodePorts.amqps }}, nodePort: {{ . }}{{ end }}}
     - {name: https, port: 443, targetPort: https{{ with .Values.service.nodePorts.https }}, nodePort: {{ . }}{{ end }}}
     - {name: kafka, port: {{ include "ironhub.kafkaPort" . }}, targetPort: kafka{{ with .Values.service.nodePorts.kafka }}, nodePort: {{ . }}{{ end }}}
+{{- if (.Values.plainMqtt).enabled }}
+---
+# Passwords are not encrypted on this port, so it is not part of the service that can be public.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "ironhub.metadata" (list . "-mqtt" (dict "annotations" .Values.plainMqtt.annotations)) | nindent 2 }}
+spec:
+  {{- $type := .Values.plainMqtt.serviceType | default "ClusterIP" }}
+  type: {{ $type }}
+  selector:
+    {{- include "ironhub.nodeSelector" . | nindent 4 }}
+  {{- if ne $type "ClusterIP" }}
+  externalTrafficPolicy: {{ .Values.service.externalTrafficPolicy }}
+  {{- end }}
+  {{- range $key, $value := pick .Values.service "loadBalancerClass" "loadBalancerSourceRanges" }}
+  {{- if and $value (eq $type "LoadBalancer") }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  {{- with .Values.service.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+  ports:
+    - {name: mqtt, port: 1883, targetPort: mqtt{{ with .Values.plainMqtt.nodePort }}, nodePort: {{ . }}{{ end }}}
+{{- end }}
 {{- if .Values.gateway.enabled }}
 ---
 # Adapters act for many devices, so their port is not part of the service that can be public.

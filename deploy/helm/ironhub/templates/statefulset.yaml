@@ -99,6 +99,9 @@ spec:
             - {name: amqps, containerPort: 5671}
             - {name: https, containerPort: 443}
             - {name: kafka, containerPort: 9093}
+            {{- if (.Values.plainMqtt).enabled }}
+            - {name: mqtt, containerPort: 1883}
+            {{- end }}
             {{- if .Values.gateway.enabled }}
             - {name: gateway, containerPort: 7443}
             {{- end }}

@@ -67,7 +67,7 @@ fn routes() {
     check(json!({"source": null}), "route \"r\": source is required");
     check(
         json!({"source": "Invalid"}),
-        "route \"r\": source must be one of: DeviceMessages, TwinChangeEvents, DeviceLifecycleEvents, DeviceConnectionStateEvents, DeviceJobLifecycleEvents",
+        "route \"r\": source must be one of: DeviceMessages, TwinChangeEvents, DeviceLifecycleEvents, DeviceConnectionStateEvents, DeviceJobLifecycleEvents, MqttBrokerMessages",
     );
     check(json!({"isEnabled": null}), "route \"r\": isEnabled is required");
     check(json!({"isEnabled": "yes"}), "route \"r\": isEnabled must be true or false");

@@ -1,4 +1,4 @@
-//! Schemas of the bodies that create rollouts, jobs on the registry and endpoints, or reset Kafka groups.
+//! Schemas of the bodies that create rollouts, jobs on the registry, endpoints, accounts and their rules, or reset Kafka groups.
 
 use serde_json::{Value, json};
 
@@ -8,12 +8,14 @@ fn member(kind: &str, description: &str) -> Value {
     json!({"type": kind, "description": description})
 }
 
-pub(super) fn schemas() -> [(&'static str, Value); 4] {
+pub(super) fn schemas() -> [(&'static str, Value); 6] {
     [
         ("Rollout", rollout()),
         ("RegistryJob", registry_job()),
         ("EndpointPatch", endpoint_patch()),
         ("OffsetReset", offset_reset()),
+        ("Account", account()),
+        ("TopicRules", topic_rules()),
     ]
 }
 
@@ -79,4 +81,26 @@ fn offset_reset() -> Value {
         "partition": member("integer", "By default, all partitions"),
         "dryRun": member("boolean", "Only return the changes"),
     }))
+}
+
+fn texts(description: &str) -> Value {
+    json!({"type": "array", "items": {"type": "string"}, "description": description})
+}
+
+fn account() -> Value {
+    object(json!({
+        "password": member("string", "A new account needs this or passwordHash"),
+        "passwordHash": member("string", "From a password file of mosquitto: $6$, $7$ or $argon2id$"),
+        "groups": texts("Names by which rules refer to several accounts"),
+        "wideFilters": member("boolean", "Grant every filter, and deliver only the topics that the rules allow"),
+    }))
+}
+
+fn topic_rules() -> Value {
+    let rule = object(json!({
+        "who": member("string", "devices, device:ID, accounts, account:NAME or group:NAME"),
+        "allow": texts("publish, subscribe or both"),
+        "topics": texts("Topic filters. A level can be {deviceId}, {moduleId}, {clientId} or {userName}"),
+    }));
+    object(json!({"rules": {"type": "array", "items": rule}}))
 }

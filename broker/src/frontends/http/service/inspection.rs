@@ -13,6 +13,7 @@ use ironhub_domain::event::MessageKey;
 use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::topics::Account;
 use ironhub_domain::version::ClusterVersion;
 
 use super::devices::top;
@@ -131,6 +132,14 @@ pub(super) fn read_before(call: &Call<'_>) -> Result<Option<UnixMs>, HubError> {
     read(call, "before", "an ISO 8601 time", UnixMs::parse_iso8601)
 }
 
+/// The partitions that can have messages of a sender, also from before a split. The clients of an account are in all of them.
+fn list_partitions(router: &Router, sender: Option<&DeviceId>) -> Vec<PartitionId> {
+    match sender.filter(|sender| !Account::is_identity(sender)) {
+        Some(device) => router.layout().list_history(KeyHash::of(device.as_str())),
+        None => PartitionId::devices(router.partitions()).collect(),
+    }
+}
+
 pub(super) async fn search_messages(
     router: &Router,
     search: Search,
@@ -138,11 +147,7 @@ pub(super) async fn search_messages(
     if search.needs_logs() {
         router.cluster_version().require(ClusterVersion::V0_2, "this search")?;
     }
-    let partitions = match &search.device {
-        Some(device) => router.layout().list_history(KeyHash::of(device.as_str())),
-        None => PartitionId::devices(router.partitions()).collect(),
-    };
-    let mut results = stream::iter(partitions)
+    let mut results = stream::iter(list_partitions(router, search.device.as_ref()))
         .map(|partition| router.call(FindMessages { partition, search: search.clone() }))
         .buffer_unordered(SEARCHES_MAX);
     let mut page = SearchResult::default();
@@ -172,9 +177,8 @@ async fn trace(call: Call<'_>) -> Result<Reply, HttpError> {
     let not_found = || HttpError::not_found("message", name);
     let key = MessageKey::parse(name).ok_or_else(not_found)?;
     let (router, device) = (&call.context.router, call.identity()?.device);
-    // The message may be from before a split.
     let mut found = None;
-    for partition in router.layout().list_history(KeyHash::of(device.as_str())) {
+    for partition in list_partitions(router, Some(&device)) {
         let Some(Json(trace)) =
             router.call(TraceMessage { device: device.clone(), key, partition }).await?
         else {

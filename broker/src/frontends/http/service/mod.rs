@@ -1,5 +1,6 @@
 //! The HTTPS endpoints for services, one file for each resource.
 
+pub mod accounts;
 pub mod backups;
 pub mod bulk;
 pub mod certificates;
@@ -31,6 +32,7 @@ pub mod routing;
 pub mod settings;
 pub mod status;
 pub mod storage;
+pub mod topics;
 pub mod transfers;
 mod twin_json;
 pub mod twins;

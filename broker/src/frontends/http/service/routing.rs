@@ -5,6 +5,7 @@
 use ironhub_api::requests::hub::{GetRouting, PutRouting};
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
+use ironhub_domain::event::MessageSource;
 use ironhub_domain::limits::ROUTING_JSON_BYTES_MAX;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::routing::{
@@ -231,6 +232,9 @@ async fn store(
     if_match: Option<IfMatch>,
 ) -> Result<String, HubError> {
     let version = hub.cluster_version();
+    if routing.routes.iter().any(|route| route.source == MessageSource::FreeTopic) {
+        version.require(ClusterVersion::V0_2, "a route for free topics")?;
+    }
     routing.add_dead_letter_logs();
     for endpoint in &mut routing.endpoints {
         if let EndpointKind::Postgres(_) = endpoint.kind {

@@ -72,7 +72,12 @@ impl DeviceActor {
         let group = self.identities.group();
         match stored {
             Err(error) => reply.send(Err(error)),
-            Ok(Some(_)) if start == SessionStart::Clean => {
+            Ok(Some(stored))
+                if start == SessionStart::Clean
+                    || stored.expiry_seconds.is_some_and(|seconds| {
+                        self.measure_absence(module).as_secs() >= seconds.into()
+                    }) =>
+            {
                 let delete = stored::encode_put(&self.identities, module, None);
                 self.change(delete, ctx, move |actor, outcome, ctx| {
                     reply.send(outcome.map(|_| {

@@ -85,7 +85,9 @@ fn a_stored_session_is_resumed_until_a_clean_session_deletes_it() {
                 kind: FilterKind::C2d,
                 filter: "devices/d/messages/devicebound/#".into(),
                 qos: 1,
+                identifier: 0,
             }],
+            expiry_seconds: None,
         };
         let client = hub.connect_as(device(), SessionStart::Resume).await;
         assert_eq!(client.session.info().resumed, None);

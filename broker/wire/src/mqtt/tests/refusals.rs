@@ -6,6 +6,7 @@ use super::bytes::bytes;
 use super::client;
 use crate::mqtt::decode::{DecodeError, decode};
 use crate::mqtt::framer::{FrameError, next_frame, packet_size};
+use crate::mqtt::packet::Version;
 
 const LIMIT: usize = 300;
 
@@ -19,11 +20,13 @@ fn check_frame(script: &str, expected: FrameError) {
 
 #[test]
 fn rejects_an_invalid_first_byte_immediately() {
-    for first in ["0", "2", "5", "6", "7", "9", "b", "d", "f"] {
+    for first in ["0", "2", "9", "b", "d", "f"] {
         let kind = u8::from_str_radix(first, 16).unwrap();
         check_frame(&format!("{first}0"), FrameError::Type(kind));
     }
-    for (kind, flags) in [(1, 1), (1, 6), (4, 7), (8, 0), (8, 3), (10, 0), (12, 8), (14, 1)] {
+    for (kind, flags) in
+        [(1, 1), (1, 6), (4, 7), (5, 2), (6, 0), (7, 2), (8, 0), (8, 3), (10, 0), (12, 8), (14, 1)]
+    {
         check_frame(&format!("{:02x}", kind << 4 | flags), FrameError::Flags { kind, flags });
     }
 }
@@ -45,7 +48,7 @@ fn check_decode(script: &str, expected: DecodeError) {
     let (first, body) = script.split_once(' ').unwrap_or((script, ""));
     let mut buffer = client::packet(u8::from_str_radix(first, 16).unwrap(), &bytes(body)).into();
     let Some(frame) = next_frame(&mut buffer, LIMIT).unwrap() else { panic!("{script}") };
-    assert_eq!(decode(&frame), Err(expected), "{script}");
+    assert_eq!(decode(&frame, Version::V311), Err(expected), "{script}");
 }
 
 #[test]

@@ -7,15 +7,16 @@ use proptest::prelude::*;
 
 use super::client;
 use crate::mqtt::decode::decode;
-use crate::mqtt::encode;
+use crate::mqtt::encode::{Encoder, Outgoing};
 use crate::mqtt::framer::{Frame, FrameError, PACKET_BYTES_MAX, next_frame};
-use crate::mqtt::packet::{Connect, Delivery, Packet, PacketId, Publish, QoS, Will};
+use crate::mqtt::packet::{Connect, Delivery, Packet, PacketId, Publish, QoS, Version, Will};
+use crate::mqtt::properties::Properties;
 
 fn read(bytes: Vec<u8>, check: impl FnOnce(Packet<'_>)) {
     let mut buffer = Bytes::from(bytes);
     let Ok(Some(frame)) = next_frame(&mut buffer, PACKET_BYTES_MAX) else { panic!("no frame") };
     assert!(buffer.is_empty());
-    check(decode(&frame).unwrap());
+    check(decode(&frame, Version::V311).unwrap());
 }
 
 /// Returns all frames of `bytes`, which arrive in pieces that end at `cuts`, and the number of remaining bytes or the
@@ -93,14 +94,18 @@ proptest! {
         let username = login.as_ref().map(|(username, _)| username.as_str());
         let password = login.as_ref().and_then(|(_, password)| password.as_deref());
         let bytes = client::connect(clean, keep_alive, &client_id, will.as_ref(), username, password);
+        let properties = Properties::default();
         let will = will.as_ref().map(|(topic, message, qos, retain)| Will {
+            properties,
             topic,
             payload: message.clone().into(),
             qos: QoS::from_bits(*qos).unwrap(),
             retain: *retain,
         });
         let client_id = client_id.as_str();
-        let connect = Connect { clean_session: clean, keep_alive, client_id, will, username, password };
+        let connect = Connect {
+            version: Version::V311, properties, clean_session: clean, keep_alive, client_id, will, username, password,
+        };
         read(bytes, |packet| assert_eq!(packet, Packet::Connect(connect)));
     }
 
@@ -118,10 +123,11 @@ proptest! {
         };
         let bytes = client::publish(&topic, id, qos, dup, retain, &payload);
         let mut written = Vec::new();
-        encode::publish_header(&mut written, &topic, delivery, dup, retain, payload.len()).unwrap();
-        written.extend_from_slice(&payload);
+        let outgoing = Outgoing { dup, retain, ..Outgoing::new(&topic, delivery, &payload) };
+        Encoder::default().publish(&mut written, outgoing).unwrap();
         assert_eq!(written, bytes);
-        let publish = Publish { dup, retain, delivery, topic: &topic, payload: payload.into() };
+        let properties = Properties::default();
+        let publish = Publish { dup, retain, delivery, properties, topic: &topic, payload: payload.into() };
         read(bytes, |packet| assert_eq!(packet, Packet::Publish(publish)));
     }
 
@@ -130,7 +136,7 @@ proptest! {
         read(client::subscribe(id, &filters), |packet| {
             let Packet::Subscribe { id: given, filters: read } = packet else { panic!("{packet:?}") };
             assert_eq!(given.get(), id);
-            let read: Vec<_> = read.map(|(filter, qos)| (filter.to_owned(), qos.bits())).collect();
+            let read: Vec<_> = read.map(|(filter, options)| (filter.to_owned(), options.qos.bits())).collect();
             assert_eq!(read, filters);
         });
         let names: Vec<String> = filters.iter().map(|(filter, _)| filter.clone()).collect();

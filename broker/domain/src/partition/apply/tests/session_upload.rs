@@ -6,8 +6,9 @@ use crate::notice::Notice;
 use crate::upload::{UploadResult, UploadTicket};
 
 fn session(filters: usize, filter: &str) -> StoredSession {
-    let subscription = Subscription { kind: FilterKind::C2d, filter: filter.to_owned(), qos: 1 };
-    StoredSession { subscriptions: vec![subscription; filters] }
+    let subscription =
+        Subscription { kind: FilterKind::C2d, filter: filter.to_owned(), qos: 1, identifier: 0 };
+    StoredSession { subscriptions: vec![subscription; filters], expiry_seconds: None }
 }
 
 fn put_session(device: &str, session: Option<StoredSession>) -> Command {

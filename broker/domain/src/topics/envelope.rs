@@ -1,0 +1,84 @@
+//! The messages between shards. Each one takes effect once, in the order of its sender.
+
+use std::sync::Arc;
+
+use super::{Serial, TopicMessage};
+use crate::partition::KeyHash;
+
+#[derive(Clone, Debug)]
+pub struct Envelope {
+    /// In the partition of the sender.
+    pub serial: Serial,
+    /// The [place](super::SessionKey::place) of the receiver. A published message has none.
+    pub to: Option<KeyHash>,
+    pub content: EnvelopeContent,
+}
+
+#[derive(Clone, Debug)]
+pub enum EnvelopeContent {
+    /// For all subscribers.
+    Published {
+        message: Arc<TopicMessage>,
+        /// The owner to whose quota a retained message counts.
+        owner: String,
+        lane: Lane,
+    },
+    /// To a group: a member has subscribed, connected or disconnected. The group takes back the messages that it had.
+    Join {
+        filter: String,
+        /// [`Owner::label`](super::Owner::label) of the member.
+        owner: String,
+        member: MemberAddress,
+        /// The `since` of its connection.
+        connection: Serial,
+        /// 0 while it is offline.
+        window: u16,
+    },
+    /// To a group.
+    Leave { filter: String, member: MemberAddress },
+    /// To a member.
+    Assign { session: Serial, connection: Serial, lock: GroupLock, message: Arc<TopicMessage> },
+    /// To a group: no other member must get this message.
+    Settle(GroupLock),
+}
+
+/// The hash of the owner of a publisher. Messages keep their order only within a lane, so that one with many receivers does not hold up
+/// the others.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Lane(pub u32);
+
+impl EnvelopeContent {
+    pub fn lane(&self) -> Option<Lane> {
+        if let Self::Published { lane, .. } = self { Some(*lane) } else { None }
+    }
+
+    /// Bytes for limits.
+    pub fn size(&self) -> usize {
+        64 + match self {
+            Self::Published { message, owner, .. } => message.size() + owner.len(),
+            Self::Assign { message, .. } => message.size(),
+            Self::Join { filter, owner, .. } => filter.len() + owner.len(),
+            Self::Leave { filter, .. } => filter.len(),
+            Self::Settle(_) => 0,
+        }
+    }
+}
+
+/// A shared subscription of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct MemberAddress {
+    pub place: KeyHash,
+    pub session: Serial,
+    pub subscription: Serial,
+}
+
+/// A message that a group has assigned to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupLock {
+    /// The place of the group, and two serials there.
+    pub place: KeyHash,
+    pub group: Serial,
+    pub message: Serial,
+    /// In the partition of the member.
+    pub subscription: Serial,
+}

@@ -1,0 +1,317 @@
+//! Shared subscriptions (MQTT 5.0 §4.8.2).
+//!
+//! A group is a session without a client, in the partition of its name. It assigns its messages to the members in turn, and keeps each
+//! until that member settles it. When a member disconnects or leaves, the others get its messages.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use super::delivery::TURN_COST;
+use super::messages::Entry;
+use super::queue::{InFlight, Queue};
+use super::session::Session;
+use super::subscriptions::Subscriber;
+use super::{Context, TopicShard};
+use crate::HubError;
+use crate::topics::limits::MEMBER_WINDOW_MAX;
+use crate::topics::{
+    EnvelopeContent, GroupLock, InFlightRecord, MemberAddress, MemberRecord, Owner, Serial,
+    SessionKey, TopicMessage, TopicRow, name,
+};
+
+/// The size of the messages of a member at which it gets no further one.
+const MEMBER_BYTES_MAX: usize = 512 << 10;
+
+struct Member {
+    record: MemberRecord,
+    /// Its unsettled messages.
+    messages: usize,
+    bytes: usize,
+}
+
+/// Each join gives a member a new serial.
+#[derive(Default)]
+pub(super) struct Members {
+    all: BTreeMap<Serial, Member>,
+    by_address: BTreeMap<MemberAddress, Serial>,
+    online: usize,
+    /// Those with room for a message.
+    available: BTreeSet<Serial>,
+    last_turn: Serial,
+    /// Messages in flight whose member is gone.
+    orphans: BTreeSet<Serial>,
+}
+
+impl Members {
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
+    pub(super) fn online(&self) -> usize {
+        self.online
+    }
+
+    pub(super) fn insert(&mut self, serial: Serial, record: MemberRecord) {
+        self.all.insert(serial, Member { record, messages: 0, bytes: 0 });
+        self.by_address.insert(record.address, serial);
+        self.online += usize::from(record.window > 0);
+        self.available.extend((record.window > 0).then_some(serial));
+    }
+
+    fn remove(&mut self, address: MemberAddress, queue: &Queue) -> Option<Serial> {
+        let serial = self.by_address.remove(&address)?;
+        self.online -= usize::from(self.all.remove(&serial)?.record.window > 0);
+        self.available.remove(&serial);
+        self.orphans.extend(queue.select(|sent| sent.record.member == serial));
+        Some(serial)
+    }
+
+    fn next_turn(&self) -> Option<Serial> {
+        self.available
+            .range((Excluded(self.last_turn), Unbounded))
+            .chain(&self.available)
+            .next()
+            .copied()
+    }
+
+    /// `sign` is 1 for an assigned message, and -1 for a settled one.
+    pub(super) fn count(&mut self, InFlight { record, entry }: &InFlight, sign: isize) {
+        self.orphans.remove(&record.message);
+        let Some(member) = self.all.get_mut(&record.member) else {
+            return self.orphans.extend((sign > 0).then_some(record.message));
+        };
+        member.messages = member.messages.saturating_add_signed(sign);
+        member.bytes = member.bytes.saturating_add_signed(sign * entry.message.size as isize);
+        if member.messages < member.record.window.into() && member.bytes < MEMBER_BYTES_MAX {
+            self.available.insert(record.member);
+        } else {
+            self.available.remove(&record.member);
+        }
+    }
+}
+
+fn group_key(filter: &str) -> SessionKey {
+    SessionKey { owner: Owner::Group, client_id: filter.into() }
+}
+
+/// The side of the group.
+impl TopicShard {
+    /// Has no effect if the group exists.
+    pub(super) fn found_group(&mut self, filter: &str, founder: String) {
+        let key = group_key(filter);
+        if !self.keys.contains_key(&key) {
+            let mut session = Session::create(key, founder, &mut self.context);
+            session.subscribe_unchanged(name::strip_share(filter), &mut self.context);
+            self.add_session(session);
+        }
+    }
+
+    /// `state` has the connection and the window of a member that stays.
+    pub(super) fn change_member(
+        &mut self,
+        filter: &str,
+        address: MemberAddress,
+        state: Option<(Serial, u16)>,
+    ) {
+        let Some(&group) = self.keys.get(&group_key(filter)) else { return };
+        let Some(session) = self.sessions.get_mut(&group) else { return };
+        let (members, changes) =
+            (session.members.get_or_insert_default(), &mut self.context.changes);
+        if let Some(former) = members.remove(address, &session.queue) {
+            changes.delete(former);
+        }
+        if let Some((connection, window)) = state {
+            let (serial, record) =
+                (changes.next_serial(), MemberRecord { group, address, connection, window });
+            changes.put(serial, TopicRow::Member(record), 512);
+            members.insert(serial, record);
+        }
+        session.wake(&mut self.context);
+    }
+
+    pub(super) fn take_settlement(&mut self, lock: GroupLock) {
+        if let Some(group) = self.sessions.get_mut(&lock.group)
+            && let Some(entry) = group.take_assigned(lock.message, &mut self.context)
+        {
+            group.release(entry, &mut self.context);
+            group.wake(&mut self.context);
+        }
+    }
+}
+
+impl Session {
+    /// Removes a message in flight from a group.
+    pub(super) fn take_assigned(
+        &mut self,
+        message: Serial,
+        context: &mut Context,
+    ) -> Option<Entry> {
+        let (members, sent) = (self.members.as_mut()?, self.queue.remove(message)?);
+        members.count(&sent, -1);
+        self.store(context);
+        Some(sent.entry)
+    }
+
+    pub(super) fn assign_to_members(&mut self, context: &mut Context) -> Result<(), HubError> {
+        let end = context.changes.cost + TURN_COST;
+        while let Some(members) = &self.members
+            && let Some(member) = members.next_turn()
+        {
+            let orphan = members.orphans.first().copied();
+            if orphan.is_none()
+                && (self.queue.waiting().is_empty() || !self.queue.has_window(4 * members.online))
+            {
+                break;
+            } else if context.changes.cost >= end {
+                self.wake(context);
+                break;
+            } else if !context.has_outbox_room(&self.quota) {
+                self.block(context);
+                break;
+            } else if let Some(orphan) = orphan {
+                self.assign(orphan, member, context)?;
+            } else if let Some((entry, _body)) = self.take_valid(context)? {
+                let message = entry.message.serial;
+                self.queue.send(entry, InFlightRecord::default());
+                self.assign(message, member, context)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn assign(
+        &mut self,
+        message: Serial,
+        member: Serial,
+        context: &mut Context,
+    ) -> Result<(), HubError> {
+        let (Some(members), Some(sent)) = (&mut self.members, self.queue.get_mut(message)) else {
+            return Err(HubError::Internal("a group has lost a message".into()));
+        };
+        (sent.record.member, members.last_turn) = (member, member);
+        members.count(sent, 1);
+        let MemberRecord { address, connection, .. } = members.all[&member].record;
+        let lock = GroupLock {
+            place: self.record.key.place(),
+            group: self.serial,
+            message,
+            subscription: address.subscription,
+        };
+        let message = sent.entry.message.load(&*context.host, &mut context.changes.cost)?;
+        let content =
+            EnvelopeContent::Assign { session: address.session, connection, lock, message };
+        context.outbox.push(Some(address.place), content, Some(&self.quota), &mut context.changes);
+        self.store(context);
+        Ok(())
+    }
+}
+
+/// The side of a member.
+impl Session {
+    fn address(&self, subscription: Serial) -> MemberAddress {
+        MemberAddress { place: self.record.key.place(), session: self.serial, subscription }
+    }
+
+    pub(super) fn join_group(&self, subscription: Serial, filter: &str, context: &mut Context) {
+        let (connection, window) = self
+            .record
+            .connection
+            .as_ref()
+            .map(|connection| (connection.since, connection.receive_maximum.min(MEMBER_WINDOW_MAX)))
+            .unwrap_or_default();
+        let content = EnvelopeContent::Join {
+            owner: self.record.key.owner.label(),
+            filter: filter.into(),
+            member: self.address(subscription),
+            connection,
+            window,
+        };
+        context.outbox.push(
+            Some(group_key(filter).place()),
+            content,
+            Some(&self.quota),
+            &mut context.changes,
+        );
+    }
+
+    /// Tells the groups that the connection has changed.
+    pub(super) fn rejoin_groups(&self, context: &mut Context) {
+        self.subscriptions
+            .shared()
+            .for_each(|(subscription, filter)| self.join_group(subscription, filter, context));
+    }
+
+    /// The subscription is already removed.
+    pub(super) fn leave_group(
+        &mut self,
+        subscription: Serial,
+        filter: &str,
+        context: &mut Context,
+    ) {
+        self.keep_group_messages(
+            |sent| sent.entry.lock().is_some_and(|lock| lock.subscription == subscription),
+            context,
+        );
+        self.remove_obsolete(context);
+        let content =
+            EnvelopeContent::Leave { filter: filter.into(), member: self.address(subscription) };
+        context.outbox.push(
+            Some(group_key(filter).place()),
+            content,
+            Some(&self.quota),
+            &mut context.changes,
+        );
+        self.store(context);
+    }
+
+    /// Settles messages in flight, which this session then delivers like its own.
+    pub(super) fn keep_group_messages(
+        &mut self,
+        condition: impl Fn(&InFlight) -> bool,
+        context: &mut Context,
+    ) {
+        for message in self.queue.select(|sent| {
+            sent.entry.lock().is_some() && !sent.record.is_settled && condition(sent)
+        }) {
+            if let Some(sent) = self.queue.get_mut(message) {
+                sent.record.is_settled = true;
+                context.settle(&sent.entry);
+            }
+        }
+    }
+}
+
+impl TopicShard {
+    /// Ignores a message for an earlier connection or subscription. The group learns of its end, and takes the message back.
+    pub(super) fn take_assignment(
+        &mut self,
+        session: Serial,
+        connection: Serial,
+        lock: GroupLock,
+        message: Arc<TopicMessage>,
+    ) {
+        if let Some(member) = self.sessions.get(&session)
+            && member.record.connection.as_ref().is_some_and(|current| current.since == connection)
+            && let Some(record) = member.subscriptions.get(lock.subscription)
+        {
+            let mut receiver = Subscriber::new(&record.subscription).to_receiver(session, &message);
+            Arc::make_mut(receiver.details.get_or_insert_default()).lock = Some(lock);
+            self.enqueue(message, vec![receiver]);
+        }
+    }
+}
+
+impl Context {
+    /// Has no effect unless the message is that of a group.
+    pub(super) fn settle(&mut self, entry: &Entry) {
+        if let Some(lock) = entry.lock() {
+            self.outbox.push(
+                Some(lock.place),
+                EnvelopeContent::Settle(lock),
+                None,
+                &mut self.changes,
+            );
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Takes the envelopes of all shards, and queues each message for its subscribers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use super::messages::cost_of;
+use super::{Forward, RECEIVER_COST, TopicShard};
+use crate::HubError;
+use crate::ids::PartitionId;
+use crate::topics::limits::PARTITION_SESSIONS_MAX;
+use crate::topics::{
+    DropReason, Envelope, EnvelopeContent, Lane, Qos, Receiver, Receivers, Serial, SourcePosition,
+    TopicMessage,
+};
+
+/// Identifiers of one message in addition to the first one of each session, so that it fits a command. The sessions share them equally.
+const MORE_IDENTIFIERS_MAX: usize = 16_384;
+
+pub(super) struct Incoming {
+    source: PartitionId,
+    envelopes: std::vec::IntoIter<Envelope>,
+    last: Serial,
+    /// The lanes of which envelopes are missing or postponed.
+    held: BTreeSet<Lane>,
+    has_begun: bool,
+    /// The work that each lane has caused.
+    costs: BTreeMap<Lane, usize>,
+    postponed: Vec<Serial>,
+}
+
+impl Incoming {
+    /// Returns the next envelope that is new and whose lane has not reached this cost, and moves the position behind it.
+    fn next(&mut self, position: &mut SourcePosition, cost_max: usize) -> Option<EnvelopeContent> {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            for lane in &self.held {
+                position.behind.entry(*lane).or_insert(position.last);
+            }
+        }
+        for Envelope { serial, content, .. } in &mut self.envelopes {
+            let lane = content.lane();
+            let reached =
+                lane.and_then(|lane| position.behind.get_mut(&lane)).unwrap_or(&mut position.last);
+            match lane {
+                _ if serial <= *reached => {}
+                Some(lane) if self.costs.get(&lane).is_some_and(|cost| *cost >= cost_max) => {
+                    // The later ones must wait too, whatever the budget of the next commit.
+                    self.costs.insert(lane, usize::MAX);
+                    position.behind.entry(lane).or_insert(position.last);
+                    self.held.insert(lane);
+                    self.postponed.push(serial);
+                }
+                _ => {
+                    *reached = serial;
+                    position.last = position.last.max(serial);
+                    return Some(content);
+                }
+            }
+        }
+        if self.last >= position.last {
+            position.behind.retain(|lane, _| self.held.contains(lane));
+        }
+        None
+    }
+}
+
+impl TopicShard {
+    /// Forwards take effect in the order of these calls; see [`Commit::forwards`](super::Commit::forwards).
+    pub fn accept(&mut self, forward: Forward) {
+        self.incoming.push_back(Incoming {
+            source: forward.source,
+            last: forward.envelopes.last().map(|last| last.serial).unwrap_or_default(),
+            held: forward.held.into_iter().collect(),
+            has_begun: false,
+            costs: BTreeMap::new(),
+            postponed: Vec::new(),
+            envelopes: forward.envelopes.into_iter(),
+        });
+    }
+
+    pub(super) fn take_envelope(&mut self) -> Result<bool, HubError> {
+        let Some(incoming) =
+            self.incoming.front_mut().filter(|_| !self.context.messages.is_journal_full())
+        else {
+            return Ok(false);
+        };
+        // Also without a subscriber: only the commit proves that no other leader has a newer one.
+        self.are_counters_changed = true;
+        let position = self.counters.positions.entry(incoming.source).or_default();
+        let Some(content) = incoming.next(position, self.context.conditions.lane_cost_max) else {
+            self.context
+                .changes
+                .commit
+                .forwards
+                .extend(self.incoming.pop_front().map(|ended| ended.postponed));
+            return Ok(true);
+        };
+        self.context.changes.cost += 4 * RECEIVER_COST;
+        match content {
+            EnvelopeContent::Published { message, lane, .. } => {
+                let (before, receivers) =
+                    (self.context.changes.cost, self.find_receivers(&message));
+                *self.incoming[0].costs.entry(lane).or_default() +=
+                    self.context.changes.cost - before + RECEIVER_COST * receivers.len();
+                self.context.retained.note_live(&message, &receivers);
+                self.enqueue(message, receivers);
+            }
+            EnvelopeContent::Join { filter, owner, member, connection, window } => {
+                self.found_group(&filter, owner);
+                self.change_member(&filter, member, Some((connection, window)))
+            }
+            EnvelopeContent::Leave { filter, member } => self.change_member(&filter, member, None),
+            EnvelopeContent::Assign { session, connection, lock, message } => {
+                self.take_assignment(session, connection, lock, message)
+            }
+            EnvelopeContent::Settle(lock) => self.take_settlement(lock),
+        }
+        Ok(true)
+    }
+
+    /// A session with several matching subscriptions gets one copy, with the highest QoS (MQTT 5.0 §3.3.4).
+    fn find_receivers(&mut self, message: &TopicMessage) -> Vec<Receiver> {
+        let (changes, mut found) = (&mut self.context.changes, Vec::new());
+        changes.cost +=
+            4 * (self.context.filters.find(Some(&message.topic), &mut found) + found.len());
+        found.sort_by_key(|(session, _)| *session);
+        let (mut receivers, sessions) = (Vec::new(), found.chunk_by(|one, next| one.0 == next.0));
+        let share = MORE_IDENTIFIERS_MAX
+            / sessions.clone().filter(|matches| matches.len() > 1).count().max(1);
+        for matches in sessions {
+            let mut identifiers_left = share;
+            let session = &self.sessions[&matches[0].0];
+            let is_own = matches.iter().any(|(_, subscriber)| subscriber.no_local)
+                && session.record.key.fingerprint() == message.publisher;
+            let wanted = matches.iter().filter(|(_, subscriber)| !(is_own && subscriber.no_local));
+            let copies =
+                wanted.map(|(session, subscriber)| subscriber.to_receiver(*session, message));
+            match copies.reduce(|first, other| merge(first, other, &mut identifiers_left)) {
+                Some(_) if !session.grants.passes(&session.record.key, &message.topic) => {}
+                Some(receiver) if receiver.qos == Qos::AtMostOnce && !session.is_online() => {
+                    changes.count_drop(DropReason::Offline)
+                }
+                // Only groups can exceed the limit of sessions.
+                Some(_) if receivers.len() == PARTITION_SESSIONS_MAX => {
+                    changes.count_drop(DropReason::PartitionFull)
+                }
+                receiver => receivers.extend(receiver),
+            }
+        }
+        receivers
+    }
+
+    pub(super) fn enqueue(&mut self, message: Arc<TopicMessage>, list: Vec<Receiver>) {
+        if list.is_empty() {
+            return;
+        }
+        let context = &mut self.context;
+        let receivers = Arc::new(Receivers {
+            message: context.changes.next_serial(),
+            size: message.size(),
+            list,
+        });
+        context.changes.cost += cost_of(&receivers);
+        let stored = context.messages.add(message, receivers.clone());
+        for receiver in &receivers.list {
+            if let Some(session) = self.sessions.get_mut(&receiver.session) {
+                session.enqueue(context.messages.create_entry(&stored, receiver), context);
+            }
+        }
+    }
+}
+
+fn merge(mut first: Receiver, other: Receiver, identifiers_left: &mut usize) -> Receiver {
+    (first.qos, first.retain) = (first.qos.max(other.qos), first.retain || other.retain);
+    match (&mut first.details, other.details) {
+        (None, details) => first.details = details,
+        (Some(details), Some(more)) if *identifiers_left > 0 => {
+            *identifiers_left -= 1;
+            Arc::make_mut(details).identifiers.extend(&more.identifiers);
+        }
+        (Some(_), _) => {}
+    }
+    first
+}

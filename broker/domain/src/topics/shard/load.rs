@@ -1,0 +1,148 @@
+//! Builds a shard from its rows.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::changes::Changes;
+use super::messages::StoredMessage;
+
+use super::session::Session;
+use super::{Conditions, Context, Host, Outbox, TopicShard};
+use crate::ids::PartitionId;
+use crate::partition::PartitionLayout;
+use crate::topics::{InFlightRecord, Receivers, Serial, ShardCounters, TopicRow};
+
+/// Takes the rows of a shard in the order of their keys. A session then precedes all rows that refer to it.
+pub struct ShardLoader {
+    shard: TopicShard,
+    layout: PartitionLayout,
+    /// By session and message.
+    in_flight: BTreeMap<(Serial, Serial), InFlightRecord>,
+}
+
+impl TopicShard {
+    pub fn load(
+        partition: PartitionId,
+        layout: PartitionLayout,
+        host: Box<dyn Host>,
+    ) -> ShardLoader {
+        let context = Context {
+            host,
+            conditions: Conditions::default(),
+            changes: Changes::default(),
+            messages: Default::default(),
+            outbox: Outbox::new(partition),
+            filters: Default::default(),
+            subscription_count: 0,
+            routes: Default::default(),
+            quotas: Default::default(),
+            retained: Default::default(),
+            connections: Default::default(),
+            ready: Default::default(),
+            blocked: Vec::new(),
+            timers: Default::default(),
+        };
+        let shard = Self {
+            partition,
+            counters: ShardCounters {
+                partition,
+                last: Serial::default(),
+                positions: BTreeMap::new(),
+            },
+            are_counters_changed: false,
+            sessions: Default::default(),
+            keys: Default::default(),
+            inputs: Default::default(),
+            incoming: Default::default(),
+            compaction_due: None,
+            first_step: 0,
+            context,
+        };
+        ShardLoader { shard, layout, in_flight: BTreeMap::new() }
+    }
+}
+
+impl ShardLoader {
+    pub fn add(&mut self, key: Serial, row: TopicRow) {
+        if self.place(key, row).is_none() {
+            self.shard.context.changes.discard(key, false);
+        }
+    }
+
+    /// Returns `None` if the row belongs to no session of this partition.
+    fn place(&mut self, key: Serial, row: TopicRow) -> Option<()> {
+        let TopicShard { partition, counters, sessions, context, .. } = &mut self.shard;
+        match row {
+            TopicRow::Counters(stored) => {
+                context.outbox.set_awaits_parent(stored.partition != *partition);
+                (context.changes, *counters) = (Changes::new(stored.last), stored)
+            }
+            TopicRow::Session { record, in_flight }
+                if self.layout.partition_of(record.key.place()) == *partition =>
+            {
+                self.in_flight
+                    .extend(in_flight.into_iter().map(|sent| ((key, sent.message), sent)));
+                let session = Session::new(key, *record, context);
+                self.shard.add_session(session);
+            }
+            TopicRow::Will { session, will } => {
+                sessions.get_mut(&session)?.load_will(key, will, context)
+            }
+            TopicRow::Subscription(record) => {
+                sessions.get_mut(&record.session)?.load_subscription(key, record, context)
+            }
+            TopicRow::Member(record) => {
+                sessions.get_mut(&record.group)?.members.as_mut()?.insert(key, record)
+            }
+            TopicRow::Journal(messages) => {
+                let added = Vec::from_iter(messages.into_iter().map(|(body, receivers)| {
+                    (context.messages.add(body, receivers.clone()), receivers)
+                }));
+                context.messages.end_journal_row(key, context.conditions.now);
+                added
+                    .into_iter()
+                    .for_each(|(message, receivers)| self.enqueue(message, &receivers));
+            }
+            TopicRow::Message(receivers) => {
+                let message = context.messages.add_spilled(&receivers);
+                self.enqueue(message, &receivers);
+            }
+            TopicRow::Outbox { source, envelopes } if source == *partition => {
+                context.outbox.load(key, envelopes)
+            }
+            TopicRow::Session { .. } | TopicRow::Outbox { .. } => return None,
+        }
+        Some(())
+    }
+
+    fn enqueue(&mut self, message: Rc<StoredMessage>, receivers: &Receivers) {
+        let Context { messages, changes, .. } = &mut self.shard.context;
+        for receiver in &receivers.list {
+            let Some(session) = self.shard.sessions.get_mut(&receiver.session) else { continue };
+            let entry = messages.create_entry(&message, receiver);
+            match self.in_flight.remove(&(receiver.session, message.serial)) {
+                Some(record) => session.queue.send(entry, record),
+                None if message.serial > session.record.taken_through
+                    && !session.is_obsolete(&entry) =>
+                {
+                    session.queue.push(entry)
+                }
+                None => drop(messages.release(entry, changes)),
+            }
+        }
+        messages.release_message(message, changes);
+    }
+
+    pub fn finish(mut self, conditions: Conditions) -> TopicShard {
+        let patience_ms = conditions.patience_ms;
+        self.shard.context.conditions = conditions;
+        for session in self.shard.sessions.values_mut() {
+            session.disconnect_at =
+                session.record.connection.as_ref().map(|_| self.shard.context.after(patience_ms));
+            if let Some(members) = &mut session.members {
+                session.queue.in_flight().iter().for_each(|sent| members.count(sent, 1));
+            }
+        }
+        self.shard
+    }
+}

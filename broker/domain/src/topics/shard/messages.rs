@@ -1,0 +1,256 @@
+//! The messages that wait for sessions. Each is stored once, however many sessions wait for it.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+
+use super::changes::Changes;
+use super::{Host, RECEIVER_COST};
+use crate::HubError;
+use crate::time::RunningMs;
+use crate::topics::{
+    GroupLock, Qos, Receiver, ReceiverDetails, Receivers, Serial, TopicMessage, TopicRow,
+};
+
+/// Time for the receivers of a message before it gets rows of its own, in milliseconds.
+const JOURNAL_MS: u64 = 1000;
+/// The size of the journal above which this happens earlier.
+const JOURNAL_BYTES_MAX: usize = 8 << 20;
+
+pub(super) struct StoredMessage {
+    pub(super) serial: Serial,
+    pub(super) size: usize,
+    /// Also set if the body was on disk when the shard was loaded.
+    pub(super) may_be_retained: bool,
+    body: RefCell<Weak<TopicMessage>>,
+}
+
+impl StoredMessage {
+    fn new(receivers: &Receivers, body: Weak<TopicMessage>) -> Rc<Self> {
+        let may_be_retained = body.upgrade().is_none_or(|body| body.retain);
+        Rc::new(Self {
+            serial: receivers.message,
+            size: receivers.size,
+            may_be_retained,
+            body: body.into(),
+        })
+    }
+
+    /// Reads from the disk unless somebody has the body in memory.
+    pub(super) fn load(
+        &self,
+        host: &dyn Host,
+        cost: &mut usize,
+    ) -> Result<Arc<TopicMessage>, HubError> {
+        if let Some(body) = self.body.borrow().upgrade() {
+            return Ok(body);
+        }
+        let body = Arc::new(host.load_body(self.serial)?);
+        self.body.replace(Arc::downgrade(&body));
+        *cost += self.size;
+        Ok(body)
+    }
+}
+
+/// A message in the queue of a session. It must end with [`MessageStore::release`].
+pub(super) struct Entry {
+    pub(super) message: Rc<StoredMessage>,
+    pub(super) qos: Qos,
+    pub(super) retain: bool,
+    pub(super) details: Option<Arc<ReceiverDetails>>,
+}
+
+impl Entry {
+    pub(super) fn lock(&self) -> Option<GroupLock> {
+        self.details.as_ref()?.lock
+    }
+
+    /// Its share of the stored bytes.
+    pub(super) fn disk_share(&self) -> usize {
+        self.message.size.div_ceil(Rc::strong_count(&self.message))
+    }
+
+    pub(super) fn memory_share(&self) -> usize {
+        self.memory() + MESSAGE_MEMORY / Rc::strong_count(&self.message)
+    }
+
+    /// Includes spare room in the queue.
+    fn memory(&self) -> usize {
+        2 * size_of::<Self>()
+            + self.details.as_ref().map_or(0, |details| 96 + size_of_val(&details.identifiers[..]))
+    }
+}
+
+/// The memory of a [`StoredMessage`] whose body is on disk.
+const MESSAGE_MEMORY: usize = 176;
+
+struct JournalEntry {
+    stored: Rc<StoredMessage>,
+    body: Arc<TopicMessage>,
+    receivers: Arc<Receivers>,
+}
+
+struct JournalRow {
+    key: Serial,
+    due: RunningMs,
+    entries: Vec<JournalEntry>,
+}
+
+#[derive(Default)]
+pub(super) struct MessageStore {
+    /// For the next commit.
+    new: Vec<JournalEntry>,
+    journal: VecDeque<JournalRow>,
+    journal_bytes: usize,
+    /// The messages up to this one have left the journal.
+    spilled_through: Serial,
+    /// Of the messages outside the journal.
+    disk_bytes: usize,
+    memory: usize,
+    entries: usize,
+}
+
+impl MessageStore {
+    pub(super) fn disk_bytes(&self) -> usize {
+        self.disk_bytes
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.memory
+    }
+
+    pub(super) fn entries(&self) -> usize {
+        self.entries
+    }
+
+    pub(super) fn add(
+        &mut self,
+        body: Arc<TopicMessage>,
+        receivers: Arc<Receivers>,
+    ) -> Rc<StoredMessage> {
+        let stored = StoredMessage::new(&receivers, Arc::downgrade(&body));
+        self.journal_bytes += cost_of(&receivers);
+        self.new.push(JournalEntry { stored: stored.clone(), body, receivers });
+        stored
+    }
+
+    /// Adds a message that has rows of its own. The result must end with [`Self::release_message`].
+    pub(super) fn add_spilled(&mut self, receivers: &Receivers) -> Rc<StoredMessage> {
+        self.count_spilled(receivers);
+        StoredMessage::new(receivers, Weak::new())
+    }
+
+    fn count_spilled(&mut self, receivers: &Receivers) {
+        self.spilled_through = receivers.message;
+        self.disk_bytes += receivers.size;
+        self.memory += MESSAGE_MEMORY;
+    }
+
+    pub(super) fn create_entry(
+        &mut self,
+        message: &Rc<StoredMessage>,
+        receiver: &Receiver,
+    ) -> Entry {
+        let entry = Entry {
+            message: message.clone(),
+            qos: receiver.qos,
+            retain: receiver.retain,
+            details: receiver.details.clone(),
+        };
+        self.entries += 1;
+        self.memory += entry.memory();
+        entry
+    }
+
+    pub(super) fn is_spilled(&self, entry: &Entry) -> bool {
+        entry.message.serial <= self.spilled_through
+    }
+
+    /// Returns whether a row keeps the session as a receiver, so that only its own record can show its progress.
+    pub(super) fn release(&mut self, entry: Entry, changes: &mut Changes) -> bool {
+        let is_spilled = self.is_spilled(&entry);
+        self.entries -= 1;
+        self.memory -= entry.memory();
+        self.release_message(entry.message, changes);
+        is_spilled
+    }
+
+    pub(super) fn release_message(&mut self, message: Rc<StoredMessage>, changes: &mut Changes) {
+        // The journal has a reference of its own.
+        if let Some(unused) = Rc::into_inner(message) {
+            self.disk_bytes -= unused.size;
+            self.memory -= MESSAGE_MEMORY;
+            changes.discard(unused.serial, true);
+        }
+    }
+
+    /// Stores the new messages as one row.
+    pub(super) fn write_journal(&mut self, now: RunningMs, changes: &mut Changes) {
+        if !self.new.is_empty() {
+            let key = changes.next_serial();
+            changes.put(
+                key,
+                TopicRow::Journal(
+                    self.new
+                        .iter()
+                        .map(|entry| (entry.body.clone(), entry.receivers.clone()))
+                        .collect(),
+                ),
+                0,
+            );
+            self.end_journal_row(key, now);
+        }
+    }
+
+    pub(super) fn end_journal_row(&mut self, key: Serial, now: RunningMs) {
+        self.journal.push_back(JournalRow {
+            key,
+            due: RunningMs(now.0 + JOURNAL_MS),
+            entries: std::mem::take(&mut self.new),
+        });
+    }
+
+    pub(super) fn is_journal_full(&self) -> bool {
+        self.journal_bytes > JOURNAL_BYTES_MAX
+    }
+
+    pub(super) fn due(&self) -> Option<RunningMs> {
+        self.journal.front().map(|row| if self.is_journal_full() { RunningMs(0) } else { row.due })
+    }
+
+    /// Deletes the oldest rows of the journal as far as all their messages are delivered.
+    pub(super) fn trim(&mut self, changes: &mut Changes) {
+        while self.journal.front().is_some_and(|row| {
+            row.entries.iter().rev().all(|entry| Rc::strong_count(&entry.stored) == 1)
+        }) {
+            self.spill(changes, |_, _| false);
+        }
+    }
+
+    /// Deletes the oldest row of the journal, and writes rows for the messages that a session still `holds`.
+    pub(super) fn spill(&mut self, changes: &mut Changes, holds: impl Fn(Serial, Serial) -> bool) {
+        let Some(row) = self.journal.pop_front() else { return };
+        changes.delete(row.key);
+        for JournalEntry { stored, body, receivers } in row.entries {
+            self.journal_bytes -= cost_of(&receivers);
+            if Rc::strong_count(&stored) > 1 {
+                let mut receivers = Arc::unwrap_or_clone(receivers);
+                receivers.list.retain(|receiver| holds(receiver.session, stored.serial));
+                self.count_spilled(&receivers);
+                let cost = cost_of(&receivers);
+                changes.put(stored.serial, TopicRow::Message(receivers), cost);
+                changes.commit.bodies.insert(stored.serial, Some(body));
+            }
+        }
+    }
+}
+
+pub(super) fn cost_of(receivers: &Receivers) -> usize {
+    let identifiers: usize = receivers
+        .list
+        .iter()
+        .filter_map(|receiver| Some(receiver.details.as_ref()?.identifiers.len()))
+        .sum();
+    receivers.size + (receivers.list.len() + identifiers) * RECEIVER_COST
+}

@@ -1,0 +1,394 @@
+//! Keeps envelopes until all partitions that need them have stored them.
+//!
+//! An envelope is stored, then prepared, then matched and forwarded. *Prepared* means that its retained message is stored, and that this
+//! node has all routes from before then. A new subscriber registers its route before it reads retained messages, so it gets each message
+//! in at least one of the two ways.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Included};
+use std::rc::Rc;
+
+use super::changes::Changes;
+use super::quota::Quota;
+use crate::ids::PartitionId;
+use crate::partition::{KeyHash, PartitionLayout};
+use crate::topics::{Envelope, EnvelopeContent, Lane, Retained, RouteTable, Serial, TopicRow};
+
+/// The size at which a call gets no further envelope.
+const CALL_BYTES: usize = 512 << 10;
+/// Retained messages in one call. Every node applies them.
+const CALL_RETAINED_MAX: usize = 256;
+/// Envelopes in one call of a lane that the destination has just postponed.
+const SLOW_LANE_ENVELOPES: usize = 64;
+/// The envelopes of one owner.
+const OWNER_BYTES_MAX: usize = 1 << 20;
+/// Enough for a while without a leader of a destination.
+const BYTES_MAX: usize = 32 << 20;
+
+/// Envelopes for another shard.
+#[derive(Clone, Debug)]
+pub struct Forward {
+    pub source: PartitionId,
+    pub destination: PartitionId,
+    /// The destination refuses them if it has had another number of splits: some receivers may have left it.
+    pub splits: usize,
+    pub envelopes: Vec<Envelope>,
+    /// The lanes of which later envelopes are left out.
+    pub held: Vec<Lane>,
+}
+
+struct Pending {
+    envelope: Envelope,
+    /// The number of destinations that have not confirmed it.
+    remaining: usize,
+    quota: Option<Rc<Quota>>,
+}
+
+#[derive(Default)]
+struct Destination {
+    queue: VecDeque<Serial>,
+    /// The envelopes in the running call.
+    sent: Vec<Serial>,
+    slow: BTreeSet<Lane>,
+}
+
+impl Destination {
+    /// Returns the envelopes and the held lanes of the next call.
+    fn begin_call(&mut self, pending: &BTreeMap<Serial, Pending>) -> (Vec<Envelope>, Vec<Lane>) {
+        let (mut envelopes, mut bytes) = (Vec::new(), 0);
+        let mut counts = BTreeMap::from_iter(self.slow.iter().map(|lane| (*lane, 0)));
+        for envelope in self.queue.iter().map(|serial| &pending[serial].envelope) {
+            if let Some(count) = envelope.content.lane().and_then(|lane| counts.get_mut(&lane)) {
+                *count += 1;
+                if *count > SLOW_LANE_ENVELOPES {
+                    continue;
+                }
+            }
+            self.sent.push(envelope.serial);
+            envelopes.push(envelope.clone());
+            bytes += envelope.content.size();
+            if bytes >= CALL_BYTES {
+                break;
+            }
+        }
+        (
+            envelopes,
+            counts
+                .into_iter()
+                .filter(|(_, count)| *count > SLOW_LANE_ENVELOPES)
+                .map(|(lane, _)| lane)
+                .collect(),
+        )
+    }
+}
+
+#[derive(Default)]
+pub struct Outbox {
+    source: PartitionId,
+    pending: BTreeMap<Serial, Pending>,
+    bytes: usize,
+    /// The part of `bytes` by which owners exceed [`OWNER_BYTES_MAX`].
+    excess_bytes: usize,
+    /// The pending envelopes with which members join their groups.
+    joins: BTreeSet<Serial>,
+    /// The rows, each by its last envelope, and the number of envelopes that remain in it.
+    rows: BTreeMap<Serial, usize>,
+    /// Rows with envelopes that have ended.
+    outdated: BTreeSet<Serial>,
+    written_through: Serial,
+    stored_through: Serial,
+    /// The first row that the next leader would load.
+    first_stored: Option<Serial>,
+    prepared_through: Serial,
+    matched_through: Serial,
+    is_preparing: bool,
+    /// After a split, earlier envelopes of the sessions may still be in the outbox of the parent.
+    awaits_parent: bool,
+    /// The number of partitions when the envelopes were matched.
+    partitions: u32,
+    destinations: BTreeMap<PartitionId, Destination>,
+    /// The destinations whose last call has failed.
+    failing: BTreeSet<PartitionId>,
+    has_progressed: bool,
+}
+
+impl Outbox {
+    pub(super) fn new(source: PartitionId) -> Self {
+        Self { source, ..Self::default() }
+    }
+
+    pub(super) fn load(&mut self, key: Serial, envelopes: Vec<Envelope>) {
+        self.rows.insert(key, envelopes.len());
+        self.written_through = key;
+        self.note_stored();
+        envelopes.into_iter().for_each(|envelope| self.insert(envelope, None));
+    }
+
+    pub(super) fn push(
+        &mut self,
+        to: Option<KeyHash>,
+        content: EnvelopeContent,
+        quota: Option<&Rc<Quota>>,
+        changes: &mut Changes,
+    ) -> Serial {
+        let serial = changes.next_serial();
+        changes.cost += content.size();
+        self.insert(Envelope { serial, to, content }, quota.cloned());
+        serial
+    }
+
+    fn insert(&mut self, envelope: Envelope, quota: Option<Rc<Quota>>) {
+        self.count(envelope.content.size().cast_signed(), quota.as_deref());
+        self.joins.extend(
+            matches!(envelope.content, EnvelopeContent::Join { .. }).then_some(envelope.serial),
+        );
+        self.pending.insert(envelope.serial, Pending { envelope, remaining: 0, quota });
+    }
+
+    fn remove(&mut self, serial: Serial) {
+        let Some(Pending { envelope, quota, .. }) = self.pending.remove(&serial) else { return };
+        self.count(-envelope.content.size().cast_signed(), quota.as_deref());
+        self.joins.remove(&serial);
+        if let Some((key, count)) = self.rows.range_mut(serial..).next() {
+            *count -= 1;
+            self.outdated.insert(*key);
+        }
+    }
+
+    fn count(&mut self, change: isize, quota: Option<&Quota>) {
+        self.bytes = self.bytes.saturating_add_signed(change);
+        if let Some(Quota { outbox_bytes, .. }) = quota {
+            self.excess_bytes -= outbox_bytes.get().saturating_sub(OWNER_BYTES_MAX);
+            outbox_bytes.update(|bytes| bytes.saturating_add_signed(change));
+            self.excess_bytes += outbox_bytes.get().saturating_sub(OWNER_BYTES_MAX);
+        }
+    }
+
+    /// The size that limits an owner. While it keeps to its share, the excess of others does not count.
+    fn bytes_for(&self, quota: &Quota) -> usize {
+        self.bytes - if quota.outbox_bytes.get() < OWNER_BYTES_MAX { self.excess_bytes } else { 0 }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.pending.len()
+    }
+
+    /// While a destination fails, the messages that wait for it delay no others.
+    pub(super) fn has_room(&self, quota: &Quota, memory_max: usize) -> bool {
+        let bytes_max = BYTES_MAX.min(memory_max);
+        self.bytes_for(quota) < bytes_max
+            && quota.outbox_bytes.get()
+                < if self.failing.is_empty() { OWNER_BYTES_MAX } else { bytes_max / 2 }
+    }
+
+    pub(super) fn is_prepared(&self, serial: Serial) -> bool {
+        !self.awaits_parent && serial <= self.prepared_through || self.is_flushed(serial)
+    }
+
+    pub(super) fn set_awaits_parent(&mut self, awaits_parent: bool) {
+        (self.awaits_parent, self.has_progressed) = (awaits_parent, true);
+    }
+
+    /// Wills and joins cannot wait for room, so they can exceed the limit.
+    pub(super) fn is_overfull(&self, quota: &Quota) -> bool {
+        self.bytes_for(quota) >= 2 * BYTES_MAX
+    }
+
+    /// The newest envelope that has not ended.
+    pub fn last(&self) -> Serial {
+        self.pending.last_key_value().map(|(last, _)| *last).unwrap_or_default()
+    }
+
+    /// Whether all envelopes up to this one have taken effect.
+    pub fn is_flushed(&self, serial: Serial) -> bool {
+        !self.awaits_parent
+            && self.pending.first_key_value().is_none_or(|(first, _)| *first > serial)
+    }
+
+    /// Whether all joins up to this envelope have taken effect.
+    pub(super) fn has_joined(&self, serial: Serial) -> bool {
+        !self.awaits_parent && self.joins.first().is_none_or(|first| *first > serial)
+    }
+
+    pub(super) fn take_progress(&mut self) -> bool {
+        std::mem::take(&mut self.has_progressed)
+    }
+
+    fn list(&self, after: Serial, through: Serial) -> impl Iterator<Item = &Envelope> {
+        self.pending
+            .range((Excluded(after), Included(through.max(after))))
+            .map(|(_, pending)| &pending.envelope)
+    }
+
+    /// Stores the new envelopes as one row.
+    pub(super) fn write(&mut self, changes: &mut Changes) {
+        if self.last() > self.written_through {
+            self.written_through = self.last();
+            self.write_row(self.written_through, changes);
+        }
+    }
+
+    fn write_row(&mut self, key: Serial, changes: &mut Changes) {
+        let after =
+            self.rows.range(..key).next_back().map(|(previous, _)| *previous).unwrap_or_default();
+        let envelopes = Vec::from_iter(self.list(after, key).cloned());
+        if envelopes.is_empty() {
+            self.rows.remove(&key);
+            return changes.delete(key);
+        }
+        self.rows.insert(key, envelopes.len());
+        let cost = envelopes.iter().map(|envelope| envelope.content.size()).sum();
+        changes.put(key, TopicRow::Outbox { source: self.source, envelopes }, cost);
+    }
+
+    pub(super) fn has_outdated_rows(&self) -> bool {
+        !self.outdated.is_empty()
+    }
+
+    /// Deletes the rows in which no envelope remains. An older row must go first, because the next leader would otherwise send a replaced
+    /// retained message to a new subscriber without its replacement.
+    pub(super) fn trim(&mut self, changes: &mut Changes) {
+        while self.outdated.first().is_some_and(|key| self.rows.get(key) == Some(&0)) {
+            self.compact(changes);
+        }
+    }
+
+    /// Writes an outdated row again. Returns `false` if there is none.
+    pub(super) fn compact(&mut self, changes: &mut Changes) -> bool {
+        self.outdated.pop_first().inspect(|key| self.write_row(*key, changes)).is_some()
+    }
+
+    /// Notes that the last commit is durable.
+    pub fn note_stored(&mut self) {
+        self.stored_through = self.written_through;
+        self.first_stored = self.rows.keys().next().copied();
+    }
+
+    /// The newest envelope, even if it has ended.
+    pub fn last_written(&self) -> Serial {
+        self.written_through
+    }
+
+    /// Whether the envelopes up to [`Self::last_written`] have taken effect, and no later leader will match them with newer routes.
+    pub fn is_deleted(&self, last: Serial) -> bool {
+        self.is_flushed(last) && self.first_stored.is_none_or(|first| first > last)
+    }
+
+    /// Returns the last of the next envelopes to prepare, and their retained messages. One call runs at a time.
+    pub fn begin_preparing(&mut self) -> Option<(Serial, Vec<(Serial, Retained)>)> {
+        if self.is_preparing {
+            return None;
+        }
+        let (mut last, mut retained, mut bytes) = (None, Vec::new(), 0);
+        for envelope in self.list(self.prepared_through, self.stored_through) {
+            if let EnvelopeContent::Published { message, owner, .. } = &envelope.content
+                && message.retain
+            {
+                retained.push((
+                    envelope.serial,
+                    Retained { message: message.clone(), owner: owner.clone() },
+                ));
+            }
+            (last, bytes) = (Some(envelope.serial), bytes + envelope.content.size());
+            if bytes >= CALL_BYTES || retained.len() == CALL_RETAINED_MAX {
+                break;
+            }
+        }
+        self.is_preparing = last.is_some();
+        Some((last?, retained))
+    }
+
+    pub fn end_preparing(&mut self, last: Serial) {
+        (self.prepared_through, self.is_preparing, self.has_progressed) = (last, false, true);
+    }
+
+    /// Matches the prepared envelopes, and returns the calls to start. Each must end with [`Self::end_forward`].
+    pub fn begin_forwards(
+        &mut self,
+        routes: &RouteTable,
+        layout: &PartitionLayout,
+    ) -> Vec<Forward> {
+        // After a split, everything is matched again. The destinations ignore what they already have.
+        if std::mem::replace(&mut self.partitions, layout.active) != layout.active {
+            self.destinations.clear();
+            self.failing.clear();
+            self.matched_through = Serial::default();
+        }
+        self.match_prepared(routes, layout);
+        let idle =
+            self.destinations.iter_mut().filter(|(_, destination)| destination.sent.is_empty());
+        let forwards = idle.map(|(id, destination)| {
+            let (envelopes, held) = destination.begin_call(&self.pending);
+            Forward {
+                source: self.source,
+                destination: *id,
+                splits: layout.count_splits(*id),
+                envelopes,
+                held,
+            }
+        });
+        forwards.collect()
+    }
+
+    fn match_prepared(&mut self, routes: &RouteTable, layout: &PartitionLayout) {
+        let after = std::mem::replace(&mut self.matched_through, self.prepared_through);
+        let (mut found, mut unwanted) = (Vec::new(), Vec::new());
+        for (serial, pending) in
+            self.pending.range_mut((Excluded(after), Included(self.prepared_through)))
+        {
+            match &pending.envelope.content {
+                EnvelopeContent::Published { message, .. } => {
+                    routes.find(&message.topic, layout.active, &mut found)
+                }
+                _ => {
+                    found =
+                        Vec::from_iter(pending.envelope.to.map(|place| layout.partition_of(place)))
+                }
+            }
+            pending.remaining = found.len();
+            unwanted.extend(found.is_empty().then_some(*serial));
+            found
+                .iter()
+                .for_each(|id| self.destinations.entry(*id).or_default().queue.push_back(*serial));
+            self.has_progressed = true;
+        }
+        unwanted.into_iter().for_each(|serial| self.remove(serial));
+    }
+
+    /// `partitions` is the number of active ones when the call began. `postponed` is its reply, or `None` if it has failed.
+    pub fn end_forward(
+        &mut self,
+        id: PartitionId,
+        partitions: u32,
+        postponed: Option<Vec<Serial>>,
+    ) {
+        let Some(destination) =
+            self.destinations.get_mut(&id).filter(|_| partitions == self.partitions)
+        else {
+            return;
+        };
+        let mut confirmed = std::mem::take(&mut destination.sent);
+        self.has_progressed = true;
+        let Some(postponed) = postponed else {
+            self.failing.insert(id);
+            return;
+        };
+        self.failing.remove(&id);
+        confirmed.retain(|serial| postponed.binary_search(serial).is_err());
+        destination.slow = postponed
+            .iter()
+            .filter_map(|serial| self.pending.get(serial)?.envelope.content.lane())
+            .collect();
+        let mut ended = confirmed.iter().peekable();
+        destination.queue.retain(|serial| ended.next_if_eq(&serial).is_none());
+        if destination.queue.is_empty() {
+            self.destinations.remove(&id);
+        }
+        for serial in confirmed {
+            match self.pending.get_mut(&serial) {
+                Some(pending) if pending.remaining > 1 => pending.remaining -= 1,
+                _ => self.remove(serial),
+            }
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Limits the memory and the disk space of a shard, and the share of each owner.
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::messages::Entry;
+use super::{COMMIT_COST_MAX, Conditions, Context, TopicShard};
+use crate::device::rate_limit::Usage;
+use crate::partition::KeyHash;
+use crate::time::RunningMs;
+use crate::topics::{DropReason, EndReason, Lane, Owner, SessionRecord};
+
+/// Interval between searches for owners that can be forgotten, in milliseconds.
+const SWEEP_MS: u64 = 10_000;
+
+/// The use of one owner, which its sessions share. It outlasts them, so that a reconnect resets no limit.
+#[derive(Default)]
+pub(super) struct Quota {
+    pub(super) sessions: Cell<usize>,
+    /// Of sessions, wills and subscriptions.
+    memory: Cell<usize>,
+    pub(super) outbox_bytes: Cell<usize>,
+    pub(super) lane: Lane,
+    pub(super) shared_subscriptions: Cell<usize>,
+    /// The number of filters for each set of levels with `+`.
+    pub(super) patterns: RefCell<BTreeMap<u32, usize>>,
+    /// Only for a device.
+    pub(super) rate: RefCell<Usage>,
+    /// The members of groups pay for their memory. They could otherwise fill one partition from all others.
+    is_of_groups: bool,
+}
+
+impl Quota {
+    pub(super) fn exceeds_rate(&self, conditions: &Conditions) -> bool {
+        self.rate.borrow().exceeds(1, conditions.device_rate, conditions.now.0)
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Quotas {
+    clients: usize,
+    sweep_at: RunningMs,
+    owners: BTreeMap<String, Rc<Quota>>,
+    memory: usize,
+}
+
+impl Quotas {
+    pub(super) fn find(&self, owner: &Owner) -> Rc<Quota> {
+        self.owners.get(&owner.label()).cloned().unwrap_or_default()
+    }
+
+    /// The number of sessions of accounts and devices.
+    pub(super) fn clients(&self) -> usize {
+        self.clients
+    }
+
+    pub(super) fn add_session(
+        &mut self,
+        SessionRecord { key, founder, .. }: &SessionRecord,
+    ) -> Rc<Quota> {
+        let quota = self.owners.entry(key.owner.label() + founder).or_insert_with_key(|name| {
+            Rc::new(Quota {
+                lane: Lane(KeyHash::of(name).high_bits()),
+                is_of_groups: key.owner == Owner::Group,
+                ..Quota::default()
+            })
+        });
+        quota.sessions.update(|count| count + 1);
+        self.clients += usize::from(key.owner.is_client());
+        quota.clone()
+    }
+
+    pub(super) fn remove_session(&mut self, owner: &Owner, quota: &Quota) {
+        quota.sessions.update(|count| count - 1);
+        self.clients -= usize::from(owner.is_client());
+    }
+
+    pub(super) fn sweep(&mut self, conditions: &Conditions) {
+        if self.sweep_at <= conditions.now {
+            self.sweep_at = RunningMs(conditions.now.0 + SWEEP_MS);
+            self.owners.retain(|_, quota| {
+                Rc::strong_count(quota) > 1
+                    || quota.rate.borrow().exceeds(0, conditions.device_rate, conditions.now.0)
+            });
+        }
+    }
+
+    pub(super) fn charge(&mut self, quota: &Quota, bytes: usize) {
+        self.memory += if quota.is_of_groups { 0 } else { bytes };
+        quota.memory.update(|memory| memory + bytes);
+    }
+
+    pub(super) fn refund(&mut self, quota: &Quota, bytes: usize) {
+        self.memory -= if quota.is_of_groups { 0 } else { bytes };
+        quota.memory.update(|memory| memory - bytes);
+    }
+}
+
+/// Half of the memory is for sessions and subscriptions, a quarter for queues, and a quarter for the outbox.
+impl Context {
+    /// An owner leaves a quarter of what it could take to the others.
+    pub(super) fn has_memory(&self, quota: &Quota, bytes: usize) -> bool {
+        self.quotas.memory + bytes + quota.memory.get() / 3 <= self.conditions.memory_max / 2
+    }
+
+    pub(super) fn has_outbox_room(&self, quota: &Quota) -> bool {
+        !self.conditions.is_disk_full && self.outbox.has_room(quota, self.conditions.memory_max / 4)
+    }
+
+    /// Whether a session may have more than `count` messages in flight. These cannot be dropped, so each connection gets only its share of
+    /// half the memory for queues when that is scarce.
+    pub(super) fn has_flight_room(&self, count: usize) -> bool {
+        let half = self.conditions.memory_max / 8;
+        self.messages.memory() < half
+            || count * self.connections.len() * 2 * size_of::<Entry>() < half
+    }
+
+    /// The bytes that the queues must free to be at 90 % of a limit that they exceed, and the part of each entry in it.
+    fn find_excess(&self) -> Option<(usize, Weight)> {
+        let limits: [(_, _, Weight); 2] = [
+            (
+                self.messages.disk_bytes(),
+                self.conditions.settings.queued_bytes_max,
+                Entry::disk_share,
+            ),
+            (self.messages.memory(), self.conditions.memory_max / 4, Entry::memory_share),
+        ];
+        limits
+            .into_iter()
+            .find(|(used, max, _)| used > max)
+            // A session loses at most half of its queue at once, so a larger excess would reach the small ones.
+            .map(|(used, max, weight)| ((used - max / 10 * 9).min(used / 4), weight))
+    }
+}
+
+type Weight = fn(&Entry) -> usize;
+
+impl TopicShard {
+    /// Drops the oldest messages if the queues exceed a limit, beginning with the largest session of the largest owner.
+    pub(super) fn evict(&mut self) {
+        let Some((mut excess, weigh)) = self.context.find_excess() else { return };
+        let (mut owners, mut sessions) = (BTreeMap::<_, (usize, usize)>::new(), Vec::new());
+        for session in self.sessions.values_mut() {
+            let weight = session.queue.iter().map(weigh).sum::<usize>();
+            let (total, largest) = owners.entry(Rc::as_ptr(&session.quota)).or_default();
+            (*total, *largest) = (*total + weight, weight.max(*largest));
+            sessions.extend((weight > 0).then_some((weight, session)));
+        }
+        // Small owners and sessions must not suffer for large ones. A remaining excess waits for the next commit.
+        let largest_total = owners.values().map(|(total, _)| *total).max().unwrap_or_default();
+        sessions.retain(|(weight, session)| {
+            let (total, largest) = owners[&Rc::as_ptr(&session.quota)];
+            2 * total >= largest_total && 2 * weight >= largest
+        });
+        sessions.sort_by_cached_key(|(weight, session)| {
+            Reverse((owners[&Rc::as_ptr(&session.quota)], *weight))
+        });
+        for (weight, session) in sessions {
+            if excess == 0 || self.context.changes.cost > COMMIT_COST_MAX {
+                return;
+            }
+            let mut freed = 0;
+            while freed < excess.min(weight.div_ceil(2))
+                && let Some(entry) = session.take_waiting().or_else(|| {
+                    session.take_assigned(
+                        session.queue.in_flight().front()?.record.message,
+                        &mut self.context,
+                    )
+                })
+            {
+                freed += weigh(&entry);
+                session.drop_entry(entry, DropReason::PartitionFull, &mut self.context);
+            }
+            // Messages in flight have packet ids, which only the end of the session frees.
+            if freed == 0 && session.record.key.owner.is_client() {
+                (session.must_end, freed) = (Some(EndReason::OverQuota), weight);
+            }
+            session.wake(&mut self.context);
+            excess = excess.saturating_sub(freed);
+        }
+    }
+}

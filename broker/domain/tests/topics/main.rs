@@ -1,0 +1,11 @@
+//! Tests of free topics through the public interface of [`ironhub_domain::topics`].
+
+mod disk;
+mod limits;
+mod names;
+mod passwords;
+mod reloads;
+mod rules;
+mod sim;
+mod single_shard;
+mod values;

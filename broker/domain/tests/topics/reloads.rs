@@ -1,0 +1,75 @@
+//! Changes of the leader in states that the simulation rarely reaches.
+
+use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::PartitionLayout;
+use ironhub_domain::topics::*;
+
+use crate::single_shard::SingleShard;
+use crate::values::{login, message, publish, subscribe};
+
+fn retain(number: usize, qos: Qos) -> Operation {
+    publish(TopicMessage { qos, retain: true, ..message("t", number, 0) }.into(), 0)
+}
+
+#[test]
+fn a_replaced_retained_message_is_not_delivered_again() {
+    let mut hub = SingleShard::new();
+    // The offline session keeps only the row of the first message.
+    let [online, offline] = ["1", "2"].map(|id| hub.add_subscriber(login("a", id), "t"));
+    hub.disconnect(offline);
+    hub.execute(0, retain(0, Qos::AtLeastOnce));
+    hub.execute(0, retain(1, Qos::AtMostOnce));
+    hub.wait(2);
+    assert_eq!(hub.receive(online), [0, 1]);
+    hub.reload();
+    let client = hub.connect(login("a", "1"));
+    assert!(hub.receive(client).is_empty());
+}
+
+#[test]
+fn an_envelope_is_not_forwarded_again_without_the_later_ones() {
+    let mut hub = SingleShard::new();
+    hub.is_cut_off = true;
+    hub.connections[0].submit(publish(message("stuck", 0, 0).into(), 0));
+    assert!(hub.publish("t", 1, 0) && hub.publish("t", 2, 0));
+    // Only the first message has a destination, which does not answer.
+    let (mut routes, outbox) = (RouteTable::default(), hub.shard.outbox());
+    let (partition, added) = (PartitionId::Device(0), vec![RouteKey::of_filter("stuck")]);
+    routes.apply(&RouteChange { partition, added, is_complete: true, ..RouteChange::default() });
+    let (last, _) = outbox.begin_preparing().unwrap();
+    outbox.end_preparing(last);
+    outbox.begin_forwards(&routes, &PartitionLayout::new(1));
+    hub.add_subscriber(login("a", "1"), "t");
+    hub.is_cut_off = false;
+    hub.reload();
+    let client = hub.connect(login("a", "1"));
+    assert_ne!(hub.receive(client), [1]);
+}
+
+#[test]
+fn a_shared_message_with_qos_0_reaches_no_second_member() {
+    let mut hub = SingleShard::new();
+    let first = hub.add_subscriber(login("a", "1"), "$share/g/t");
+    hub.execute(0, retain(0, Qos::AtMostOnce));
+    assert_eq!(hub.connections[first].waiting().len(), 1);
+    hub.reload();
+    let second = hub.add_subscriber(login("a", "2"), "$share/g/t");
+    assert!(hub.receive(second).is_empty());
+}
+
+#[test]
+fn after_a_split_a_suback_waits_for_the_join_in_the_outbox_of_the_parent() {
+    let mut hub = SingleShard::new();
+    let filter = "$share/g/t";
+    hub.add_subscriber(login("a", "1"), filter);
+    hub.wait(2);
+    if let Some(TopicRow::Counters(counters)) = hub.disk.rows.get_mut(&ShardCounters::KEY) {
+        counters.partition = PartitionId::Device(1);
+    }
+    hub.reload();
+    let client = hub.connect(login("a", "1"));
+    assert!(hub.execute(client, subscribe(filter, Qos::AtLeastOnce)).is_none());
+    hub.shard.note_parent_flushed();
+    hub.wait(1);
+    assert!(hub.connections[client].has_completions());
+}

@@ -1,0 +1,126 @@
+//! Free topics on the leaders: the I/O around [`ironhub_domain::topics`].
+//!
+//! [`task`] runs the shard of a device partition. The system leader stores the accounts and rules ([`access`]), the [`routes`] and the
+//! [`retained`] messages.
+
+mod access;
+mod calls;
+mod channels;
+mod host;
+mod reservations;
+mod retained;
+mod routes;
+mod task;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ironhub_api::requests::topics::FlushOutbox;
+use ironhub_domain::HubError;
+use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::PerPartition;
+use ironhub_domain::topics::SessionKey;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use self::reservations::Reservations;
+use self::routes::KnownRoutes;
+use self::task::ShardTask;
+use super::Leader;
+use super::context::PartitionContext;
+use super::dispatch::calls::LEADER_TIME;
+
+/// Requests that wait for a shard. Further callers wait for room.
+const MAILBOX_MAX: usize = 1024;
+/// Time for which a request waits for the start of a shard.
+const START_TIME: Duration = Duration::from_millis(200);
+
+type Job = Box<dyn FnOnce(&mut ShardTask) + Send>;
+type Reply<T> = oneshot::Sender<Result<T, HubError>>;
+
+/// The state of free topics that exists once on each node.
+#[derive(Default)]
+pub(in crate::leader) struct TopicState {
+    /// Closed while this node does not lead the partition.
+    mailboxes: PerPartition<watch::Sender<Option<mpsc::Sender<Job>>>>,
+    routes: KnownRoutes,
+    reservations: Mutex<Reservations>,
+}
+
+impl Leader {
+    /// Runs the shard of a partition on its worker thread, until dropped.
+    pub(in crate::leader) async fn run_shard(
+        &self,
+        context: Arc<PartitionContext>,
+        patience: Duration,
+    ) {
+        let id = context.id();
+        let (mailbox, jobs) = mpsc::channel(MAILBOX_MAX);
+        self.state.topics.mailboxes.get(id).send_replace(Some(mailbox));
+        let (mut failed, failure) = oneshot::channel();
+        let (leader, partition) = (self.clone(), context.partition().clone());
+        self.state.worker(id).spawn_fn(move || {
+            actix_rt::spawn(async move {
+                let error = tokio::select! {
+                    biased;
+                    () = failed.closed() => return,
+                    Err(error) = ShardTask::run(leader, context, patience, jobs) => error,
+                };
+                let _ = failed.send(error);
+            });
+        });
+        let Ok(error) = failure.await else { return };
+        // Usually the term is ending. Otherwise only a new one shows whether the last commit has taken effect.
+        sleep(LEADER_TIME).await;
+        tracing::error!(partition = %id, %error, "the free topics of this partition have stopped, and will be loaded again");
+        while partition.end_term() == Err(HubError::Busy) {
+            sleep(START_TIME).await;
+        }
+    }
+
+    pub(in crate::leader) fn shard_of(&self, key: &SessionKey) -> PartitionId {
+        self.state.layout().partition_of(key.place())
+    }
+
+    /// Runs a function in the task of a shard, and waits for its reply.
+    pub(in crate::leader) async fn call_shard<T: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        job: impl FnOnce(&mut ShardTask, Reply<T>) + Send + 'static,
+    ) -> Result<T, HubError> {
+        let answer = async {
+            let mut current = self.state.topics.mailboxes.get(partition).subscribe();
+            let open = current
+                .wait_for(|mailbox| mailbox.as_ref().is_some_and(|mailbox| !mailbox.is_closed()));
+            let mailbox = timeout(START_TIME, open).await.ok()?.ok()?.clone()?;
+            let (reply, answer) = oneshot::channel();
+            mailbox.send(Box::new(|task| job(task, reply))).await.ok()?;
+            answer.await.ok()
+        };
+        answer.await.unwrap_or(Err(HubError::NoLeader { partition }))
+    }
+
+    /// Like [`Self::call_shard`], for a function that replies at once.
+    pub(in crate::leader) async fn ask_shard<T: Send + 'static>(
+        &self,
+        partition: PartitionId,
+        job: impl FnOnce(&mut ShardTask) -> Result<T, HubError> + Send + 'static,
+    ) -> Result<T, HubError> {
+        self.call_shard(partition, |task, reply| drop(reply.send(job(task)))).await
+    }
+
+    /// Waits until all acknowledged messages are in the partitions of their subscribers.
+    pub(crate) async fn flush_topics(&self) -> Result<(), HubError> {
+        // With a full disk they stay where they are.
+        if !self.facts().topic_access.load().has_rules()
+            || self.facts().condition.disk.check_telemetry().is_err()
+        {
+            return Ok(());
+        }
+        timeout(2 * LEADER_TIME, self.call_partitions(|partition| FlushOutbox { partition }))
+            .await
+            .map_err(|_| HubError::Busy)?
+            .map(drop)
+    }
+}

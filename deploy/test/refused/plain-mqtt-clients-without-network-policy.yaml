@@ -1,0 +1,3 @@
+# plainMqtt.clients: requires networkPolicy.enabled: true
+plainMqtt: {enabled: true, clients: [{podSelector: {}}]}
+networkPolicy: {enabled: false}

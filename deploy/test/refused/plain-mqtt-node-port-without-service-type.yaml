@@ -1,0 +1,2 @@
+# plainMqtt.nodePort: requires plainMqtt.serviceType: NodePort or LoadBalancer
+plainMqtt: {enabled: true, nodePort: 31883}

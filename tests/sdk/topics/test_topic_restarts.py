@@ -1,0 +1,64 @@
+"""Accounts, rules, sessions and messages of free topics survive a kill, a stop and a restore."""
+
+import pytest
+
+from raw_mqtt5 import PUBREC
+from topic_site import PERSISTENT, Site, numbers_of
+from transfers import cli
+from waiting import LIMIT
+
+FILTERS = {"reader": "a/#", "member": "$share/g/a/#"}
+
+
+def fill(hub):
+    """Returns the site and a publisher whose message with QoS 2 and the packet id 1 waits for its PUBREL."""
+    site = Site(hub)
+    for name, one in FILTERS.items():
+        site.connect(name, **PERSISTENT).subscribe(one, identifiers=[7]).disconnect()
+    writer = site.connect("writer", **PERSISTENT)
+    assert writer.take_ack(PUBREC, writer.send_publish("a/once", 0, qos=2)) == 0
+    writer.publish("a/state", 1, retain=True)
+    writer.publish_all([("a/b", number) for number in range(2, 50)])
+    return site, writer
+
+
+def check(site):
+    writer = site.connect("writer", **PERSISTENT)
+    writer.publish("a/once", 0, qos=2, repeats=1)
+    writer.publish("a", "end")
+    for name in FILTERS:
+        messages = site.connect(name, **PERSISTENT).read_until()
+        assert numbers_of(messages) == list(range(50)), name
+        assert messages[0].properties == {"identifiers": [7]}
+    got = writer.subscribe("+/state").next()
+    assert (got.payload, got.retain) == (b"1", True)
+
+
+def test_acknowledged_messages_survive_a_kill(new_hub):
+    hub = new_hub("--hub-partitions", "4").start()
+    site, _ = fill(hub)
+    site.connect("watcher", **PERSISTENT).subscribe("will")
+    site.connect(will={"topic": "will"})
+    hub.kill()
+    hub.start()
+    check(site)
+    assert site.connect("watcher", **PERSISTENT).next().topic == "will"
+
+
+@pytest.mark.one_node("the client must be on the node that stops")
+def test_clients_continue_after_a_stop_and_after_a_restore(new_hub, tmp_path):
+    hub = new_hub("--hub-partitions", "4").start()
+    site, writer = fill(hub)
+    # A backup reads the partitions at different times.
+    site.until_distributed()
+    cli(hub, "backup", "create", f"{tmp_path}/backups/")
+    hub.process.terminate()
+    assert writer.until_closed() == 0x8B and hub.process.wait(LIMIT) == 0
+    hub.start()
+    check(site)
+    hub.kill()
+
+    restored = new_hub()
+    cli(restored, "backup", "restore", f"{tmp_path}/backups")
+    restored.start()
+    check(site)
