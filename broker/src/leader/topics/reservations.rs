@@ -148,14 +148,17 @@ impl Reservations {
         }
     }
 
-    /// Removes the reservations that count twice. Returns whether there were any.
+    /// Removes the reservations that count twice, or for a message that was stored and deleted. Returns whether there were any.
     fn remove_stored(&mut self, store: &dyn StateStore) -> Result<bool, StorageError> {
         let (usage, before) = (read_retained_usage(store, "")?, self.all.len());
         if std::mem::replace(&mut self.compared, usage) != usage {
-            for (key, size) in
-                Vec::from_iter(self.all.iter().map(|(key, reserved)| (key.clone(), reserved.size)))
-            {
-                if read_retained(store, &key.1)?.is_some_and(|stored| stored.message.size() >= size)
+            let all = self.all.iter().map(|(key, reserved)| {
+                (key.clone(), reserved.size, reserved.message.strong_count() == 0)
+            });
+            for (key, size, is_gone) in Vec::from_iter(all) {
+                if is_gone
+                    || read_retained(store, &key.1)?
+                        .is_some_and(|stored| stored.message.size() >= size)
                 {
                     self.set(key, None);
                 }
