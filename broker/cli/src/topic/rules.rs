@@ -178,7 +178,7 @@ pub(crate) fn add(list: &mut RuleList, who: &str, actions: &[TopicAction], topic
     }
 }
 
-/// Removes these topics, or all if there are none. Returns the removed ones.
+/// Removes the listed topics, or all topics if the list is empty. Returns the removed topics.
 fn remove(list: &mut RuleList, who: &str, topics: &[String]) -> Vec<String> {
     let mut removed = Vec::new();
     for rule in list.rules.iter_mut().filter(|rule| rule.who == who) {

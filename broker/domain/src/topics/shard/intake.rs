@@ -43,7 +43,7 @@ impl Incoming {
             match lane {
                 _ if serial <= *reached => {}
                 Some(lane) if self.costs.get(&lane).is_some_and(|cost| *cost >= cost_max) => {
-                    // The later ones must wait too, whatever the budget of the next commit.
+                    // Later envelopes of this lane must not overtake it, even if the next commit has a larger budget.
                     self.costs.insert(lane, usize::MAX);
                     position.behind.entry(lane).or_insert(position.last);
                     self.held.insert(lane);

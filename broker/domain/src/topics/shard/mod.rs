@@ -62,7 +62,7 @@ const RECEIVER_COST: usize = 16;
 /// Time for which a change may stay unwritten if its loss only repeats a message with QoS 1, in milliseconds.
 const LAZY_MS: u64 = 1000;
 
-/// Does a small piece of work. Returns `false` if there is none.
+/// Does a small piece of work. Returns `false` if no work remains.
 type Step = fn(&mut TopicShard) -> Result<bool, HubError>;
 
 /// The kinds of work, and their shares of a commit. Sessions can send more than arrives, so only slow clients get a backlog.

@@ -253,7 +253,7 @@ impl Outbox {
         }
     }
 
-    /// Writes an outdated row again. Returns `false` if there is none.
+    /// Writes an outdated row again. Returns `false` if no row is outdated.
     pub(super) fn compact(&mut self, changes: &mut Changes) -> bool {
         self.outdated.pop_first().inspect(|key| self.write_row(*key, changes)).is_some()
     }

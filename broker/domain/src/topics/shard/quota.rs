@@ -100,7 +100,7 @@ impl Quotas {
 
 /// Half of the memory is for sessions and subscriptions, a quarter for queues, and a quarter for the outbox.
 impl Context {
-    /// An owner leaves a quarter of what it could take to the others.
+    /// One owner gets at most three quarters of the memory that other owners do not use.
     pub(super) fn has_memory(&self, quota: &Quota, bytes: usize) -> bool {
         self.quotas.memory + bytes + quota.memory.get() / 3 <= self.conditions.memory_max / 2
     }
