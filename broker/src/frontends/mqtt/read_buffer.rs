@@ -45,7 +45,7 @@ impl ReadBuffer {
         if self.partial.is_empty() {
             return ARENA.with_borrow_mut(|arena| {
                 make_room(arena);
-                ready!(poll_read_into(stream, cx, arena))?;
+                ready!(poll_read_into(stream, cx, arena, READ_BYTES_MAX))?;
                 Poll::Ready(Ok(arena.split().freeze()))
             });
         }
@@ -53,7 +53,10 @@ impl ReadBuffer {
             let missing = self.wanted - self.partial.len();
             // At most doubles the buffer, so that a client cannot reserve memory by announcing a large packet.
             self.partial.reserve(missing.min(self.partial.len().max(READ_BYTES_MAX)));
-            if ready!(poll_read_into(stream, cx, &mut self.partial))? == 0 {
+            // The start of the next packet would keep all further reads in this small buffer.
+            if ready!(poll_read_into(stream, cx, &mut self.partial, missing.min(READ_BYTES_MAX)))?
+                == 0
+            {
                 return Poll::Ready(Ok(Bytes::new()));
             }
         }
@@ -87,12 +90,13 @@ fn poll_read_into<S>(
     stream: &mut S,
     cx: &mut Context<'_>,
     buffer: &mut BytesMut,
+    bytes_max: usize,
 ) -> Poll<io::Result<usize>>
 where
     S: AsyncRead + Unpin,
 {
     let room = buffer.capacity() - buffer.len();
-    let mut limited = buffer.limit(room.min(READ_BYTES_MAX));
+    let mut limited = buffer.limit(room.min(bytes_max));
     pin!(stream.read_buf(&mut limited)).poll(cx)
 }
 
@@ -113,7 +117,7 @@ mod tests {
     fn packets(lengths: &[usize]) -> Vec<u8> {
         let mut bytes = Vec::new();
         for (index, length) in lengths.iter().enumerate() {
-            let topic = format!("t{index}");
+            let topic = format!("t{}", index % 10);
             let payload = vec![index as u8; *length];
             let publish = Outgoing::new(&topic, Delivery::AtMostOnce, &payload);
             Encoder::default().publish(&mut bytes, publish).unwrap();
@@ -121,7 +125,8 @@ mod tests {
         bytes
     }
 
-    async fn check(lengths: &[usize], piece: usize) {
+    /// Returns the number of reads.
+    async fn check(lengths: &[usize], piece: usize) -> usize {
         let (mut client, mut server) = tokio::io::duplex(100_000);
         let bytes = packets(lengths);
         let sent = bytes.clone();
@@ -132,8 +137,9 @@ mod tests {
             }
         });
         let mut read_buffer = ReadBuffer::default();
-        let mut bodies = Vec::new();
+        let (mut bodies, mut reads) = (Vec::new(), 0);
         loop {
+            reads += 1;
             let mut input = poll_fn(|cx| read_buffer.poll_read(&mut server, cx)).await.unwrap();
             if input.is_empty() {
                 break;
@@ -147,6 +153,15 @@ mod tests {
         let expected: Vec<usize> = lengths.iter().map(|length| length + 4).collect();
         assert_eq!(bodies, expected, "pieces of {piece}");
         assert_eq!(read_buffer.partial.capacity(), 0, "an idle connection has no buffer");
+        reads
+    }
+
+    #[tokio::test]
+    async fn a_backlog_of_small_packets_takes_few_reads() {
+        for length in 0..20 {
+            let reads = check(&[length; 10_000], 1_000_000).await;
+            assert!(reads < 50, "{reads} reads for bodies of {length} bytes");
+        }
     }
 
     #[tokio::test]
