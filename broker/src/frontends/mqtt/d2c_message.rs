@@ -41,14 +41,29 @@ pub(super) fn will(will: &Will<'_>, identity: &IdentityId) -> Result<D2cMessage,
     Ok(message)
 }
 
-fn parse_topic(text: &str, identity: &IdentityId) -> Result<D2cMessage, Cause> {
+/// Returns the property bag, if this is the topic of the sender's telemetry.
+fn find_bag<'a>(text: &'a str, identity: &IdentityId) -> Result<&'a str, Cause> {
+    // For the usual topic, a comparison is cheaper than a search for the levels.
+    if identity.module.is_none()
+        && let Some(rest) = text.strip_prefix("devices/")
+        && let Some(rest) = rest.strip_prefix(identity.device.as_str())
+        && let Some(bag) = rest.strip_prefix("/messages/events/")
+    {
+        return Ok(bag);
+    }
     let topic = parse_telemetry_topic(text).ok_or_else(|| Cause::UnknownTopic(shorten(text)))?;
     if topic.device != identity.device.as_str() || topic.module != identity.module_name() {
         return Err(Cause::OtherIdentity(shorten(text)));
     }
-    let mut message = D2cMessage::default();
-    for pair in pairs(topic.bag) {
-        assign(&mut message, pair?);
+    Ok(topic.bag)
+}
+
+fn parse_topic(text: &str, identity: &IdentityId) -> Result<D2cMessage, Cause> {
+    let (bag, mut message) = (find_bag(text, identity)?, D2cMessage::default());
+    if !bag.is_empty() {
+        for pair in pairs(bag) {
+            assign(&mut message, pair?);
+        }
     }
     Ok(message)
 }
