@@ -85,13 +85,13 @@ pub struct CreateArgs {
     #[arg(long, required = true)]
     password_stdin: bool,
     /// Allow publishing and subscribing to these topics; can be repeated
-    #[arg(long, value_name = "FILTER")]
+    #[arg(long, value_name = "FILTER", value_parser = rules::parse_topic)]
     allow: Vec<String>,
     /// Allow publishing to these topics; can be repeated
-    #[arg(long, value_name = "FILTER")]
+    #[arg(long, value_name = "FILTER", value_parser = rules::parse_topic)]
     allow_publish: Vec<String>,
     /// Allow subscribing to these topics; can be repeated
-    #[arg(long, value_name = "FILTER")]
+    #[arg(long, value_name = "FILTER", value_parser = rules::parse_topic)]
     allow_subscribe: Vec<String>,
     /// Apply the rules for group:NAME; can be repeated
     #[arg(long, value_name = "NAME", value_parser = parse_name)]

@@ -81,7 +81,7 @@ def test_one_command_creates_an_account_that_works(hub):
 
 
 def test_a_refused_command_changes_nothing(hub, import_line):
-    create_account(hub, "taken")
+    create_account(hub, "taken", "a/#")
     before = read_access(hub)
     for line, text, code, reason in [
         ("account create new --password-stdin --allow a/#/b", "x", 2, "must be the last"),
@@ -92,6 +92,8 @@ def test_a_refused_command_changes_nothing(hub, import_line):
         ("account update taken", "", 2, "--password-stdin"),
         ("topic allow taken #", "", 2, "account:NAME"),
         ("topic revoke taken", "", 2, "account:NAME"),
+        ("topic revoke account:taken a/secret", "", 1, "a/# still allows"),
+        ("topic allow account:taken home/%u/#", "", 2, "{userName} instead of %u"),
         ("topic session delete account:taken", "", 2, "client id"),
         (import_line("typo", "new:x", "user new\nusr admin\ntopic #"), "", 2, "acl_file, line 2"),
     ]:

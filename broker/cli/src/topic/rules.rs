@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use ironhub_client::{ClientError, RestClient};
-use ironhub_domain::topics::{Rule, RuleList, SessionKey, TopicAction};
+use ironhub_domain::topics::{Rule, RuleList, SessionKey, TopicAction, name};
 
 use super::{OutputArgs, to_usage};
 use crate::CommandError;
@@ -25,7 +25,7 @@ pub struct AllowArgs {
     /// Clients of the rule: devices, device:ID, accounts, account:NAME or group:NAME
     who: String,
     /// Topic filters. A level can be +, #, {deviceId}, {moduleId}, {userName} or {clientId}
-    #[arg(value_name = "TOPIC", required = true)]
+    #[arg(value_name = "TOPIC", required = true, value_parser = parse_topic)]
     topics: Vec<String>,
     /// Allow publishing [default: publishing and subscribing]
     #[arg(long)]
@@ -64,6 +64,14 @@ pub struct CheckArgs {
     client_id: Option<String>,
     #[command(flatten)]
     output: OutputArgs,
+}
+
+/// The hub would take the variables of mosquitto literally.
+pub(crate) fn parse_topic(topic: &str) -> Result<String, &'static str> {
+    if topic.split('/').any(|level| matches!(level, "%u" | "%c")) {
+        return Err("use {userName} instead of %u, and {clientId} instead of %c");
+    }
+    Ok(topic.into())
 }
 
 fn to_action(name: String) -> TopicAction {
@@ -112,6 +120,15 @@ pub(super) async fn revoke(args: &RevokeArgs) -> Result<(), CommandError> {
     }
     for topic in topics.iter().filter(|topic| !removed.contains(topic)) {
         eprintln!("no rule for {who} lists {topic}, nothing to revoke; a wider rule may allow it");
+    }
+    for rule in list.rules.iter().filter(|rule| rule.who == *who) {
+        for topic in topics.iter().filter(|topic| !removed.contains(topic)) {
+            if let Some(wider) = rule.topics.iter().find(|wider| name::matches(wider, topic)) {
+                return Err(CommandError::Refused(format!(
+                    "{wider} still allows {topic} to {who}; revoke it, and allow narrower topics"
+                )));
+            }
+        }
     }
     print_rules_of(list, who, args.output.json)
 }
