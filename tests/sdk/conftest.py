@@ -90,10 +90,12 @@ def hub(request, tmp_path_factory):
     root = tmp_path_factory.mktemp("hub")
     partitions = getattr(request.module, "HUB_PARTITIONS", 4)
     running = getattr(request.module, "HUB", Hub)(root / "data", root / "hub.log", "--hub-partitions", str(partitions))
-    running.start()
-    yield running
-    exited = not running.alive()
-    running.stop()
+    try:
+        running.start()
+        yield running
+        exited = not running.alive()
+    finally:
+        running.stop()
     assert not exited, f"the hub exited with {running.process.returncode}:\n{running.tail()}"
 
 
