@@ -28,6 +28,7 @@ OFFLINE_SECONDS, WILL_SECONDS = 6, 4
 RETAINED_PINGS = 20
 # For the last messages. The will of a client on a lost node takes 10 s.
 END_SECONDS = 50
+RETAIN = 1
 KEEPERS = ("keeper1", "keeper2")
 
 
@@ -129,7 +130,8 @@ class Topics:
             try:
                 while received := await connection.next_packet():
                     kind = received[0] >> 4
-                    if kind == PUBLISH:
+                    # An older message of another session can still arrive live.
+                    if kind == PUBLISH and received[0] & RETAIN:
                         return self.history.end(request, OK, connection.parse_publish(*received)[2])
                     connection.pongs += kind == PINGRESP
                     if connection.pongs > RETAINED_PINGS:

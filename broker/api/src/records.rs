@@ -11,7 +11,9 @@ use ironhub_domain::job::JobStatistics;
 use ironhub_domain::notice::Notice;
 use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Stream};
 use ironhub_domain::time::UnixMs;
-use ironhub_domain::topics::{Retained, RetainedUsage, RouteState, Serial, TopicMessage, TopicRow};
+use ironhub_domain::topics::{
+    Retained, RetainedSummary, RetainedUsage, RouteState, Serial, TopicMessage, TopicRow,
+};
 use ironhub_domain::twin::Twin;
 use ironhub_domain::upload::UploadTicket;
 
@@ -106,6 +108,7 @@ records! {
     "queued message": TopicMessage as Inline,
     "state of routes": RouteState as Inline,
     "retained message": Retained as Inline,
+    "summary of a retained message": RetainedSummary as Inline,
     "usage of retained messages": RetainedUsage as Inline,
     "position of retained messages": Serial as Plain,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::time::{Duration, Instant};
 
 use ironhub_api::commands::TopicCommand;
 use ironhub_api::records::Record;
@@ -10,8 +11,8 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Outcome;
 use ironhub_domain::topics::{
-    Retained, RetainedPage, RetainedQuery, RetainedUsage, RouteChange, RouteKey, RouteTable,
-    Serial, TopicMessage, TopicRow, name,
+    Retained, RetainedPage, RetainedQuery, RetainedSummary, RetainedUsage, RouteChange, RouteKey,
+    RouteTable, Serial, TopicMessage, TopicRow, name,
 };
 
 use super::keys::kind::TOPIC_ROUTE_STATE;
@@ -21,6 +22,8 @@ use super::records::SYSTEM;
 
 /// The size at which a read returns.
 const READ_BYTES: usize = 512 << 10;
+/// The time after which a read begins no further query. Deleted keys slow down a scan without adding to its size.
+const READ_TIME: Duration = Duration::from_millis(10);
 /// The size that counts for each row in addition to its own.
 const ROW_BYTES: usize = 128;
 /// A retained message that does not match counts with this part of its size.
@@ -65,7 +68,7 @@ pub(super) fn apply(
             let topics = topics.iter().map(|topic| (topic.as_str(), None));
             replace_retained(
                 topics.collect(),
-                |message| expired_at.is_none_or(|now| message.has_expired(now)),
+                |message| expired_at.is_none_or(|now| message.expires.is_some_and(|at| at <= now)),
                 tx,
             )?;
         }
@@ -105,23 +108,22 @@ fn change_routes(
 
 fn replace_retained(
     changes: BTreeMap<&str, Option<&Retained>>,
-    may_replace: impl Fn(&TopicMessage) -> bool,
+    may_replace: impl Fn(&RetainedSummary) -> bool,
     tx: &mut StateTx<'_>,
 ) -> Result<(), StorageError> {
     let mut usages = BTreeMap::new();
     for (topic, new) in changes {
-        let old = tx.read(&keys::retained(topic))?;
-        if old.as_ref().is_some_and(|old| !may_replace(&old.message)) {
+        let old = tx.read(&keys::retained_summary(topic))?;
+        if old.as_ref().is_some_and(|old| !may_replace(old)) {
             continue;
         }
         set(keys::retained(topic).bytes, new.map(Record::encode), tx);
-        for (retained, sign) in old.iter().zip([-1]).chain(new.zip(Some(1))) {
+        let new = new.map(Retained::summarize);
+        set(keys::retained_summary(topic).bytes, new.as_ref().map(Record::encode), tx);
+        for (retained, sign) in old.iter().zip([-1]).chain(new.iter().zip([1])) {
             for key in ["", &retained.owner].map(keys::retained_usage) {
                 let stored = if usages.contains_key(&key.bytes) { None } else { tx.read(&key)? };
-                usages
-                    .entry(key.bytes)
-                    .or_insert(stored.unwrap_or_default())
-                    .count(&retained.message, sign);
+                usages.entry(key.bytes).or_insert(stored.unwrap_or_default()).count(retained, sign);
             }
         }
     }
@@ -189,11 +191,11 @@ pub(crate) fn read_route_table(store: &dyn StateStore) -> Result<(u64, RouteTabl
     Ok((version, table))
 }
 
-pub(crate) fn read_retained(
+pub(crate) fn read_retained_summary(
     store: &dyn StateStore,
     topic: &str,
-) -> Result<Option<Retained>, StorageError> {
-    store.read(&keys::retained(topic))
+) -> Result<Option<RetainedSummary>, StorageError> {
+    store.read(&keys::retained_summary(topic))
 }
 
 /// That of the hub has an empty `owner`.
@@ -209,8 +211,8 @@ pub(crate) fn find_retained(
     store: &dyn StateStore,
     queries: &[RetainedQuery],
 ) -> Result<Vec<RetainedPage>, StorageError> {
-    let (mut pages, mut bytes) = (Vec::new(), 0);
-    while let Some(query) = queries.get(pages.len()).filter(|_| bytes < READ_BYTES) {
+    let (mut pages, mut bytes, began) = (Vec::new(), 0, Instant::now());
+    for query in queries {
         let (mut page, range) =
             (RetainedPage::default(), keys::retained_range(&query.filter, &query.after));
         if range.0 < range.1 {
@@ -230,6 +232,9 @@ pub(crate) fn find_retained(
             })?;
         }
         pages.push(page);
+        if bytes >= READ_BYTES || began.elapsed() >= READ_TIME {
+            break;
+        }
     }
     Ok(pages)
 }

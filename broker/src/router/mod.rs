@@ -65,6 +65,7 @@ use crate::config::LiveSettings;
 use crate::device_log::{self, Report, Standing};
 pub use crate::leader::HubState;
 use crate::leader::event_source::Cursor;
+pub(crate) use crate::leader::topics::RetainedReservation;
 use crate::leader::{Answer, Leader};
 use crate::links::NodeReplies;
 use crate::net::certificates::devices::DeviceIssuer;
@@ -238,14 +239,13 @@ impl Router {
         self.channels.connect(login)
     }
 
-    /// Whether the limits have room for a retained message. It `reserves` the room unless it is a will.
-    pub(crate) fn admit_retained(
+    /// Returns `None` if the limits have no room for a retained message.
+    pub(crate) fn reserve_retained(
         &self,
         owner: &Owner,
-        message: &Arc<TopicMessage>,
-        reserves: bool,
-    ) -> bool {
-        self.leader.retained().admit(owner, message, reserves)
+        message: &TopicMessage,
+    ) -> Option<RetainedReservation> {
+        self.leader.retained().reserve(owner, message)
     }
 
     pub(crate) fn retained_usage(&self) -> Result<RetainedUsage, HubError> {

@@ -3,7 +3,7 @@
 import pytest
 
 from free_topics import allow, call
-from raw_mqtt5 import NO_LOCAL, PUBLISH
+from raw_mqtt5 import NO_LOCAL, PUBCOMP, PUBLISH
 from topic_site import PERSISTENT, Site, both_versions, numbers_of
 from waiting import until
 
@@ -124,6 +124,24 @@ def test_the_rate_limit_of_devices_delays_their_messages(hub, site, device):
     early = account.read_until()
     site.configure("limits", device_messages_per_minute=0)
     assert len(early) < 9 and numbers_of(early + account.read_until()) == list(range(9))
+
+
+def test_wills_do_not_evade_the_rate_limit_of_a_device(hub, site, device):
+    allow(hub, "devices", "#")
+    site.configure("limits", device_messages_per_minute=1)
+    reader, will = site.connect().subscribe("a"), {"topic": "a", "payload": b"gone"}
+    for _ in range(2):
+        site.connect_device(device, will=will).close()
+        assert reader.next().payload == b"gone"
+    site.connect_device(device, will=will, expect=0x97)
+    site.connect_device(device)
+
+
+def test_a_pubcomp_before_its_pubrec_closes_the_connection(site):
+    reader = site.connect().subscribe("a", qos=2)
+    site.connect().publish("a", qos=2)
+    reader.send_ack(PUBCOMP, reader.take(PUBLISH).id)
+    assert reader.until_closed() == 0x82
 
 
 def test_a_message_that_exceeds_the_maximum_of_a_subscriber_is_dropped_only_for_it(site):

@@ -42,9 +42,9 @@ names!(Stage { 0 New, 1 Repeated, 2 Received });
 names!(EndReason { 1 Closed, 2 TakenOver, 3 NotAllowed, 4 OverQuota, 5 Operator, 6 Lost, 7 ShuttingDown });
 
 message!(Forward { 1 source, 2 destination, 3 splits, 4 envelopes, 5 held });
-message!(Envelope { 1 serial, 2 to, 3 content });
+message!(Envelope { 1 serial, 2 to, 3 content, 4 lane });
 choice!(EnvelopeContent {
-    1 Published { 1 message, 2 owner, 3 lane }, 2 Join { 1 filter, 2 member, 3 connection, 4 window, 5 owner }, 3 Leave { 1 filter, 2 member },
+    1 Published { 1 message, 2 owner }, 2 Join { 1 filter, 2 member, 3 connection, 4 window, 5 owner }, 3 Leave { 1 filter, 2 member },
     4 Assign { 1 session, 2 connection, 3 lock, 4 message }, 5 Settle(..lock)
 });
 message!(MemberAddress { 1 place, 2 session, 3 subscription });
@@ -58,7 +58,7 @@ message!(ShardCounters { 1 partition, 2 last, 3 positions });
 message!(SourcePosition { 1 last, 2 behind });
 message!(SessionRecord {
     1 key, 2 origin, 3 connection, 4 expiry_seconds, 5 offline_since, 6 taken_through, 7 written_through, 8 last_packet_id,
-    9 unreleased, 10 dropped, 11 credential, 12 founder
+    9 unreleased, 10 dropped, 11 credential, 12 founder, 13 replaced
 });
 message!(ConnectionRecord { 1 id, 2 since, 3 session_present, 4 receive_maximum, 5 operations, 6 address });
 message!(InFlightRecord { 1 message, 2 packet_id, 3 is_received, 4 is_settled, 5 member });
@@ -69,6 +69,7 @@ message!(Receiver { 1 session, 2 qos, 3 retain, 4 details });
 message!(ReceiverDetails { 1 identifiers, 2 lock });
 
 message!(Retained { 1 message, 2 owner });
+message!(RetainedSummary { 1 owner, 2 size, 3 expires });
 message!(RetainedUsage { 1 messages, 2 bytes, 3 expiring });
 message!(RetainedQuery { 1 filter, 2 after, 3 messages_max });
 message!(RetainedPage { 1 messages, 2 next });

@@ -1,9 +1,11 @@
 //! The state of a connection on the node of its client. With it, the connection continues at another leader without a loss or a duplicate.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::{
-    EndReason, FilterOutcome, Goodbye, Input, Login, Operation, Output, Qos, Serial, TopicDelivery,
+    EndReason, FilterOutcome, Goodbye, Input, Login, Operation, Output, Qos, Serial, Stage,
+    TopicDelivery,
 };
 
 /// Capacity that empty queues keep.
@@ -23,6 +25,7 @@ pub struct ConnectionState {
     /// Deliveries that the client has not got yet.
     waiting: VecDeque<TopicDelivery>,
     waiting_bytes: usize,
+    waiting_memory: usize,
     unacknowledged: VecDeque<Unacknowledged>,
     done: Vec<Serial>,
     received_through: Serial,
@@ -45,6 +48,8 @@ struct Unacknowledged {
     serial: Serial,
     packet_id: u16,
     qos: Qos,
+    /// The client has sent PUBREC.
+    is_received: bool,
 }
 
 /// See [`Output::Completed`].
@@ -67,6 +72,7 @@ impl ConnectionState {
             completions: VecDeque::new(),
             waiting: VecDeque::new(),
             waiting_bytes: 0,
+            waiting_memory: 0,
             unacknowledged: VecDeque::new(),
             done: Vec::new(),
             received_through: Serial::default(),
@@ -102,8 +108,9 @@ impl ConnectionState {
         self.operation_bytes
     }
 
-    pub fn waiting_bytes(&self) -> usize {
-        self.waiting_bytes
+    /// An estimate for the waiting deliveries. A message counts in equal parts for those who held it when it arrived.
+    pub fn waiting_memory(&self) -> usize {
+        self.waiting_memory
     }
 
     pub fn has_completions(&self) -> bool {
@@ -125,29 +132,40 @@ impl ConnectionState {
 
     /// Removes the first waiting delivery, which the frontend has written or dropped.
     pub fn advance(&mut self, is_written: bool) {
-        let Some(TopicDelivery { serial, packet_id, qos, message, .. }) = self.waiting.pop_front()
+        let Some(TopicDelivery { serial, packet_id, qos, message, stage, .. }) =
+            self.waiting.pop_front()
         else {
             return;
         };
+        self.waiting_memory -= self.waiting_memory * message.size() / self.waiting_bytes;
         self.waiting_bytes -= message.size();
         self.written_through = serial;
         if is_written && qos != Qos::AtMostOnce {
-            self.unacknowledged.push_back(Unacknowledged { serial, packet_id, qos });
+            self.unacknowledged.push_back(Unacknowledged {
+                serial,
+                packet_id,
+                qos,
+                is_received: stage == Stage::Received,
+            });
         } else {
             self.done.push(serial);
         }
         shrink_if_empty(&mut self.waiting);
     }
 
-    /// The QoS of the unacknowledged delivery with this id.
-    pub fn find_qos(&self, packet_id: u16) -> Option<Qos> {
-        self.unacknowledged.iter().find(|sent| sent.packet_id == packet_id).map(|sent| sent.qos)
+    /// The QoS of the unacknowledged delivery with this id, and whether it has had its PUBREC.
+    pub fn find_progress(&self, packet_id: u16) -> Option<(Qos, bool)> {
+        self.unacknowledged
+            .iter()
+            .find(|sent| sent.packet_id == packet_id)
+            .map(|sent| (sent.qos, sent.is_received))
     }
 
     /// Handles a PUBREC. Returns the count at which PUBREL may follow, or `None` for an unknown id.
     pub fn note_received(&mut self, packet_id: u16) -> Option<u64> {
-        let serial = self.unacknowledged[self.find(packet_id, Qos::ExactlyOnce)?].serial;
-        Some(self.submit(Operation::Receive(serial)))
+        let at = self.find(packet_id, Qos::ExactlyOnce)?;
+        self.unacknowledged[at].is_received = true;
+        Some(self.submit(Operation::Receive(self.unacknowledged[at].serial)))
     }
 
     /// Ends the delivery with this id and QoS, if there is one.
@@ -242,8 +260,12 @@ impl ConnectionState {
             Output::Deliveries(deliveries) => {
                 self.received_through =
                     deliveries.last().map_or(self.received_through, |last| last.serial);
-                self.waiting_bytes +=
-                    deliveries.iter().map(|delivery| delivery.message.size()).sum::<usize>();
+                for TopicDelivery { message, details, .. } in &deliveries {
+                    self.waiting_bytes += message.size();
+                    self.waiting_memory += size_of::<TopicDelivery>()
+                        + message.size() / Arc::strong_count(message)
+                        + details.as_ref().map_or(0, |it| size_of_val(&it.identifiers[..]));
+                }
                 if self.waiting.is_empty() {
                     self.waiting = deliveries.into();
                 } else {

@@ -1,4 +1,4 @@
-//! The messages between shards. Each one takes effect once, in the order of its sender.
+//! The messages between shards. Each one takes effect once, in the order of its sender and its lane.
 
 use std::sync::Arc;
 
@@ -11,6 +11,7 @@ pub struct Envelope {
     pub serial: Serial,
     /// The [place](super::SessionKey::place) of the receiver. A published message has none.
     pub to: Option<KeyHash>,
+    pub lane: Lane,
     pub content: EnvelopeContent,
 }
 
@@ -21,7 +22,6 @@ pub enum EnvelopeContent {
         message: Arc<TopicMessage>,
         /// The owner to whose quota a retained message counts.
         owner: String,
-        lane: Lane,
     },
     /// To a group: a member has subscribed, connected or disconnected. The group takes back the messages that it had.
     Join {
@@ -42,16 +42,12 @@ pub enum EnvelopeContent {
     Settle(GroupLock),
 }
 
-/// The hash of the owner of a publisher. Messages keep their order only within a lane, so that one with many receivers does not hold up
+/// The hash of the owner of a sender. Envelopes keep their order only within a lane, so that one with many receivers does not hold up
 /// the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lane(pub u32);
 
 impl EnvelopeContent {
-    pub fn lane(&self) -> Option<Lane> {
-        if let Self::Published { lane, .. } = self { Some(*lane) } else { None }
-    }
-
     /// Bytes for limits.
     pub fn size(&self) -> usize {
         64 + match self {

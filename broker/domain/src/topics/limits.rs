@@ -23,6 +23,11 @@ pub const WILDCARD_PATTERNS_MAX: usize = 256;
 pub const MEMBER_WINDOW_MAX: u16 = 256;
 /// Sessions of a partition, and so the receivers of a message there. Their list must fit one command.
 pub const PARTITION_SESSIONS_MAX: usize = 65_536;
+/// Subscription identifiers in one delivery.
+pub const DELIVERY_IDENTIFIERS_MAX: usize = 32;
+/// Wills cannot wait, so all of one owner can be published at once. In each partition, their bytes beyond the first size may add up to the second.
+pub const SMALL_WILL_BYTES: usize = 1024;
+pub const LARGE_WILLS_BYTES_MAX: usize = 2 << 20;
 /// Retained messages of a device with its modules.
 pub const DEVICE_RETAINED_MAX: u64 = 100;
 pub const DEVICE_RETAINED_BYTES_MAX: u64 = 1 << 20;

@@ -27,7 +27,7 @@ pub use protocol::{
     ChannelId, ConnectionId, EndReason, FilterOutcome, Goodbye, Input, Login, Operation, Output,
     RetainHandling, Stage, TopicDelivery, TopicSubscription,
 };
-pub use retained::{Retained, RetainedPage, RetainedQuery, RetainedUsage};
+pub use retained::{Retained, RetainedPage, RetainedQuery, RetainedSummary, RetainedUsage};
 pub use route::{RouteChange, RouteKey, RouteState, RouteTable};
 pub use row::{
     ConnectionRecord, InFlightRecord, MemberRecord, Receiver, ReceiverDetails, Receivers,

@@ -169,7 +169,7 @@ pub enum EndReason {
     TakenOver,
     #[error("the account, its password or its rules were changed or removed")]
     NotAllowed,
-    #[error("too many sessions, or too much data in them")]
+    #[error("too many sessions or wills, or too much data in the sessions")]
     OverQuota,
     #[error("an operator deleted the session")]
     Operator,

@@ -4,12 +4,32 @@ use std::sync::Arc;
 
 use super::limits::{DEVICE_RETAINED_BYTES_MAX, DEVICE_RETAINED_MAX};
 use super::{Owner, TopicMessage, TopicSettings};
+use crate::time::RunningMs;
 
 #[derive(Clone, Debug)]
 pub struct Retained {
     pub message: Arc<TopicMessage>,
     /// [`Owner::label`] of the publisher.
     pub owner: String,
+}
+
+/// Stored beside a retained message, so that the check of a small PUBLISH does not read a large one.
+#[derive(Clone, Debug)]
+pub struct RetainedSummary {
+    pub owner: String,
+    /// [`TopicMessage::size`]
+    pub size: usize,
+    pub expires: Option<RunningMs>,
+}
+
+impl Retained {
+    pub fn summarize(&self) -> RetainedSummary {
+        RetainedSummary {
+            owner: self.owner.clone(),
+            size: self.message.size(),
+            expires: self.message.expires,
+        }
+    }
 }
 
 /// The retained messages of an owner, or of the hub.
@@ -33,9 +53,9 @@ impl RetainedUsage {
     }
 
     /// `sign` is 1 for a new message, and -1 for a deleted one.
-    pub fn count(&mut self, message: &TopicMessage, sign: i64) {
+    pub fn count(&mut self, message: &RetainedSummary, sign: i64) {
         self.messages = self.messages.saturating_add_signed(sign);
-        self.bytes = self.bytes.saturating_add_signed(sign * message.size() as i64);
+        self.bytes = self.bytes.saturating_add_signed(sign * message.size as i64);
         self.expiring =
             self.expiring.saturating_add_signed(sign * i64::from(message.expires.is_some()));
     }

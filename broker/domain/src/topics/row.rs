@@ -79,6 +79,8 @@ pub struct SessionRecord {
     pub credential: KeyHash,
     /// For a group: the owner of its first member, with whose other groups it shares its quota.
     pub founder: String,
+    /// The last connections that were taken over. Their nodes may not know it, and repeat the CONNECT with its will.
+    pub replaced: Vec<ConnectionId>,
 }
 
 #[derive(Clone, Debug)]

@@ -195,6 +195,21 @@ impl Grants {
             || self.allows(key, TopicAction::Subscribe, filter)
     }
 
+    /// Whether a granted filter also matches topics that the session must not get.
+    pub(super) fn is_wide(&self, key: &SessionKey, filter: &str) -> bool {
+        !self.passes(key, filter)
+    }
+
+    /// Whether the owner of this session may subscribe to a topic with some client id.
+    pub(super) fn allows_any_client(&self, key: &SessionKey, topic: &str) -> bool {
+        let rules = self.rules().filter(|rule| rule.allow.contains(&TopicAction::Subscribe));
+        rules.flat_map(|rule| &rule.topics).any(|template| {
+            name::covers(template, topic, |wanted, level| {
+                wanted == "{clientId}" || resolve(wanted, key) == Some(level)
+            })
+        })
+    }
+
     /// Whether a session may get a message that matches one of its subscriptions.
     pub(super) fn passes(&self, key: &SessionKey, topic: &str) -> bool {
         !self.has_wide_filters || self.allows(key, TopicAction::Subscribe, topic)

@@ -1,5 +1,6 @@
 //! The stored state of a partition.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -68,8 +69,8 @@ impl Host for DiskHost {
         Ok(None)
     }
 
-    fn admit_retained(&self, _: &Owner, _: &Arc<TopicMessage>) -> bool {
-        true
+    fn reserve_retained(&self, _: &Owner, _: &TopicMessage) -> Option<Box<dyn Any>> {
+        Some(Box::new(()))
     }
 
     /// The event is the number of the message.

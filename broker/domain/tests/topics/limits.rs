@@ -1,7 +1,10 @@
 //! The limits of a shard, and the messages that it drops.
 
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::RunningMs;
-use ironhub_domain::topics::limits::{SHARED_SUBSCRIPTIONS_MAX, WILDCARD_PATTERNS_MAX};
+use ironhub_domain::topics::limits::{
+    DELIVERY_IDENTIFIERS_MAX, SHARED_SUBSCRIPTIONS_MAX, WILDCARD_PATTERNS_MAX,
+};
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
@@ -222,4 +225,136 @@ fn a_subscription_waits_two_seconds_for_the_earlier_messages_of_its_client() {
         assert!(hub.connections[0].take_completion().is_some());
         assert_eq!(hub.receive(0), received);
     }
+}
+
+#[test]
+fn large_wills_are_limited_for_each_account() {
+    let mut hub = SingleShard::new();
+    for (id, (account, bytes, refusal)) in [
+        ("a", 1_100_000, None),
+        ("a", 1_100_000, None),
+        ("a", 2000, Some(EndReason::OverQuota)),
+        ("a", 500, None),
+        ("b", 2000, None),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let will =
+            Will { message: message("t", 0, bytes).into(), delay_seconds: 9, expiry_seconds: None };
+        let client = hub.connect(Login { will: Some(will), ..login(account, &id.to_string()) });
+        assert_eq!(hub.connections[client].end_reason(), refusal, "{account} {bytes}");
+    }
+}
+
+#[test]
+fn the_identifiers_of_a_delivery_are_limited() {
+    let mut hub = SingleShard::new();
+    let all = (0..64).map(|bits| TopicSubscription {
+        filter: String::from_iter((0..6).map(|at| ["a/", "+/"][bits >> at & 1])),
+        identifier: Some(bits as u32 + 1),
+        ..TopicSubscription::default()
+    });
+    hub.execute(0, Operation::Subscribe(all.collect()));
+    hub.publish(&"a/".repeat(6), 0, 0);
+    let details = hub.connections[0].waiting()[0].details.clone().unwrap();
+    assert_eq!(details.identifiers.len(), DELIVERY_IDENTIFIERS_MAX);
+}
+
+#[test]
+fn receivers_that_have_left_take_no_room() {
+    let mut hub = SingleShard::new();
+    hub.conditions.settings.queued_bytes_max = 1000;
+    let clients =
+        Vec::from_iter((0..100).map(|id| hub.add_subscriber(login("a", &id.to_string()), "t")));
+    hub.publish("t", 0, 0);
+    hub.wait(2);
+    assert!(clients[1..].iter().all(|client| hub.receive(*client) == [0]));
+    assert!(
+        hub.disk
+            .rows
+            .values()
+            .any(|row| matches!(row, TopicRow::Message(it) if it.list.len() <= 32))
+    );
+    hub.reload();
+    let client = hub.connect(login("a", "0"));
+    assert_eq!(hub.receive(client), [0]);
+}
+
+#[test]
+fn the_forwards_of_all_partitions_share_the_budget_of_an_account() {
+    let mut hub = SingleShard::new();
+    hub.subscribe(0, "t");
+    hub.conditions.lane_cost_max = 10_000;
+    let content =
+        EnvelopeContent::Published { message: message("t", 0, 0).into(), owner: String::new() };
+    for source in PartitionId::devices(32) {
+        let envelopes = (1..=100).map(|serial| Envelope {
+            serial: Serial(serial),
+            to: None,
+            lane: Lane(1),
+            content: content.clone(),
+        });
+        hub.shard.accept(Forward {
+            source,
+            destination: PartitionId::Device(0),
+            splits: 0,
+            envelopes: envelopes.collect(),
+            held: Vec::new(),
+        });
+    }
+    assert_eq!(hub.shard.work(hub.conditions).unwrap().forwards.len(), 32);
+}
+
+#[test]
+fn an_account_loses_nothing_while_another_one_has_more() {
+    for prefix in ["", "$share/g/"] {
+        let mut hub = SingleShard::new();
+        // Half of the small queues of `a` can belong to groups.
+        let small = [("a", "", 2), ("a", prefix, 2)].repeat(25);
+        for (id, (account, prefix, count)) in
+            [("b", "", 70), ("a", "", 8)].into_iter().chain(small).enumerate()
+        {
+            let id = id.to_string();
+            let client = hub.add_subscriber(login(account, &id), &format!("{prefix}{id}"));
+            hub.disconnect(client);
+            assert!((0..count).all(|number| hub.publish(&id, number, 5000)));
+        }
+        hub.conditions.settings.queued_bytes_max = 880_000;
+        hub.wait(10);
+        assert!(hub.drops.contains_key(&DropReason::PartitionFull));
+        let client = hub.connect(login("b", "0"));
+        assert_eq!(hub.receive(client).len(), 70, "{prefix}");
+    }
+}
+
+#[test]
+fn many_busy_sessions_of_one_account_do_not_delay_another_account() {
+    let mut hub = SingleShard::new();
+    let busy = Vec::from_iter((0..30).map(|id| hub.connect(login("a", &id.to_string()))));
+    let other = hub.connect(login("b", "1"));
+    for client in busy {
+        let all = (0..1024).map(|at| TopicSubscription {
+            filter: format!("{client}/{at}"),
+            ..TopicSubscription::default()
+        });
+        hub.connections[client].submit(Operation::Subscribe(all.collect()));
+    }
+    hub.connections[other].submit(subscribe("t", Qos::AtLeastOnce));
+    assert!((0..10).any(|_| hub.step() && hub.connections[other].has_completions()));
+}
+
+#[test]
+fn reconnects_of_members_cannot_fill_the_outbox() {
+    let mut hub = SingleShard::new();
+    let mut client = hub.connect(login("a", "1"));
+    for at in 0..SHARED_SUBSCRIPTIONS_MAX {
+        hub.subscribe(client, &format!("$share/g/{at}"));
+    }
+    hub.is_cut_off = true;
+    assert!((0..100).any(|_| {
+        hub.disconnect(client);
+        client = hub.connect(login("a", "1"));
+        hub.connections[client].end_reason() == Some(EndReason::OverQuota)
+    }));
 }

@@ -73,3 +73,23 @@ fn after_a_split_a_suback_waits_for_the_join_in_the_outbox_of_the_parent() {
     hub.wait(1);
     assert!(hub.connections[client].has_completions());
 }
+
+#[test]
+fn a_repeated_connect_does_not_revive_a_connection_that_was_taken_over() {
+    for is_clean in [false, true] {
+        let mut hub = SingleShard::new();
+        hub.subscribe(0, "t");
+        let will =
+            Will { message: message("t", 7, 0).into(), delay_seconds: 0, expiry_seconds: None };
+        let first = Login { will: Some(will), is_clean, ..login("a", "1") };
+        let (old, new) =
+            (hub.connect(first.clone()), hub.connect(Login { will: None, ..first.clone() }));
+        hub.wait(2);
+        // Its node has got none of the replies.
+        hub.connections[old] = ConnectionState::new(first);
+        hub.wait(2);
+        hub.disconnect(old);
+        assert_eq!(hub.connections[new].end_reason(), None);
+        assert_eq!(hub.receive(0), [7]);
+    }
+}

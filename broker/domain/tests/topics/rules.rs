@@ -6,7 +6,7 @@ use ironhub_domain::topics::limits::TEMPLATES_MAX;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{account, login, rule};
+use crate::values::{account, login, message, publish, rule};
 
 #[test]
 fn invalid_rules_are_refused() {
@@ -80,6 +80,33 @@ fn a_wide_filter_delivers_only_allowed_topics() {
     assert_eq!(hub.subscribe(client, "$share/g/#"), FilterOutcome::NotAllowed);
     assert!(hub.publish("secret", 0, 0) && hub.publish("open", 1, 0));
     assert_eq!(hub.receive(client), [1]);
+}
+
+#[test]
+fn a_wide_filter_follows_each_change_of_the_rules() {
+    let mut hub = SingleShard::new();
+    let client = hub.add_subscriber(login("a", "1"), "#");
+    for (topic, received) in
+        [("0", vec![0]), ("{clientId}", vec![1]), ("#", vec![0, 1, 2]), ("2", vec![2])]
+    {
+        hub.conditions.access =
+            allow_only(Account { has_wide_filters: true, ..account("a") }, topic);
+        assert!((0..3).all(|number| hub.publish(&number.to_string(), number, 0)));
+        assert_eq!(hub.receive(client), received, "{topic}");
+    }
+}
+
+#[test]
+fn wide_filters_do_not_delay_the_publishers_of_forbidden_topics() {
+    let mut hub = SingleShard::new();
+    hub.conditions.access = allow_only(Account { has_wide_filters: true, ..account("a") }, "open");
+    hub.conditions.lane_cost_max = 100;
+    for id in 0..100 {
+        hub.add_subscriber(login("a", &id.to_string()), "#");
+    }
+    // The hub of these tests panics if it postpones the second message.
+    hub.connections[0].submit(publish(message("secret", 0, 0).into(), 0));
+    assert!(hub.publish("secret", 1, 0));
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl SingleShard {
     }
 
     /// Returns whether there may be more work.
-    fn step(&mut self) -> bool {
+    pub fn step(&mut self) -> bool {
         let (shard, now) = (&mut self.shard, self.conditions.now);
         let inputs = self
             .connections
@@ -132,6 +132,7 @@ impl SingleShard {
             shard.outbox().end_forward(PARTITION, 1, Some(Vec::new()));
         }
         let commit = shard.work(self.conditions.clone()).expect("all bodies are stored");
+        assert!(commit.forwards.iter().all(Vec::is_empty), "a publisher is delayed");
         self.disk.store(&commit);
         shard.outbox().note_stored();
         for (_, ConnectionId(id), output) in commit.outputs {

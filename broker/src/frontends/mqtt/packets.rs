@@ -34,8 +34,10 @@ pub(super) const FILTERS_MAX: usize = 64;
 
 /// The same for a client that may use free topics. Home Assistant sends up to 500.
 const FREE_FILTERS_MAX: usize = 1024;
-/// The size of the topics that aliases may expand to in one read.
-const ALIASED_BYTES_MAX: usize = 256 << 10;
+/// The work for one batch that the size of its packets does not show. An alias counts with the bytes of its topic.
+const HIDDEN_COST_MAX: usize = 256 << 10;
+/// For the check of the limits of a retained message, which reads from the store.
+const RETAINED_COST: usize = 2048;
 /// Maximum capacity that is reserved for messages in advance.
 const RESERVED_MAX: usize = 127;
 
@@ -52,7 +54,7 @@ pub(super) struct Batch {
     pub(super) bytes: usize,
     /// The last of `requests` waits for operations on free topics.
     ends_with_topics: bool,
-    aliased_bytes: usize,
+    hidden_cost: usize,
 }
 
 impl Batch {
@@ -100,7 +102,7 @@ impl Packets<'_> {
         let limit =
             self.device.as_ref().map(|device| device.session.rate_limit()).unwrap_or_default();
         while !limit.ends_batch(self.batch.messages.len(), self.batch.bytes)
-            && self.batch.aliased_bytes < ALIASED_BYTES_MAX
+            && self.batch.hidden_cost < HIDDEN_COST_MAX
             && let Some(frame) = next_frame(input, self.terms.packet_bytes_max as usize)?
         {
             if frame.kind == PacketType::Publish
@@ -142,7 +144,7 @@ impl Packets<'_> {
                     && let Some(alias) = publish.properties.number(Property::TopicAlias)
                 {
                     topic = self.aliases.resolve(alias, publish.topic)?;
-                    self.batch.aliased_bytes += topic.len();
+                    self.batch.hidden_cost += topic.len();
                     publish.topic = &topic;
                 }
                 self.take_publish(publish)
@@ -163,6 +165,7 @@ impl Packets<'_> {
         }
     }
 
+    #[inline(always)]
     fn take_publish(&mut self, publish: Publish<'_>) -> Result<(), Cause> {
         let (ack, messages) = (publish.delivery.ack(), self.batch.messages.len());
         match (self.publish(publish), ack) {
@@ -207,6 +210,7 @@ impl Packets<'_> {
             self.topics.open_for(device, *self.terms, TopicAction::Publish, publish.topic);
         }
         if let Some(topics) = &mut self.topics.open {
+            self.batch.hidden_cost += usize::from(publish.retain) * RETAINED_COST;
             return topics.publish(publish).map(Published::Free);
         }
         Err(match (self.has_rules(), name::check_topic(publish.topic), publish.delivery) {

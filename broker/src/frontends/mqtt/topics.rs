@@ -12,7 +12,7 @@ use ironhub_domain::event::AuthMethod;
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::topics::{
     AccessList, Completion, ConnectionState, DropReason, EndReason, FilterOutcome, Goodbye, Grants,
-    Login, Operation, Qos, SessionKey, TopicAction, TopicDelivery, TopicMessage, Will, name,
+    Login, Operation, Qos, SessionKey, TopicAction, TopicMessage, Will, name,
 };
 use ironhub_wire::mqtt::packet::{self, Ack, AckKind, Delivery, PacketId, Publish};
 use ironhub_wire::mqtt::properties::Property;
@@ -30,7 +30,7 @@ use super::{MqttContext, reports};
 use crate::device_log::{Client, Protocol};
 use crate::metrics::topics::{count_delivered, count_drops};
 use crate::router::request::D2cReply;
-use crate::router::{Router, TopicSession};
+use crate::router::{RetainedReservation, Router, TopicSession};
 
 /// Time for the shard to accept a connection. Longer than an election.
 const CONNECT_TIME: Duration = Duration::from_secs(10);
@@ -124,6 +124,7 @@ impl FreeTopics {
             writer: DeliveryWriter::new(terms.aliases_max),
             acks: VecDeque::new(),
             subscriptions: VecDeque::new(),
+            reservations: VecDeque::new(),
             unreleased: BTreeSet::new(),
             receive_maximum: terms.receive_maximum.into(),
         })))
@@ -169,18 +170,19 @@ struct Publisher {
 }
 
 impl Publisher {
-    fn check(&mut self, message: TopicMessage, is_will: bool) -> Result<Arc<TopicMessage>, Cause> {
-        let (router, message) = (&self.context.router, Arc::new(message));
+    fn check(&mut self, message: &TopicMessage) -> Result<Option<RetainedReservation>, Cause> {
+        let router = &self.context.router;
         let access = router.topic_access();
         if Arc::as_ptr(&access) != self.access.as_ptr() {
             (self.access, self.grants) = (Arc::downgrade(&access), access.grants(&self.key.owner));
         }
         if !self.grants.allows(&self.key, TopicAction::Publish, &message.topic) {
             Err(Cause::NotAllowed(shorten(&message.topic)))
-        } else if message.retain && !router.admit_retained(&self.key.owner, &message, !is_will) {
-            Err(Cause::RetainedQuota(shorten(&message.topic)))
+        } else if message.retain {
+            let reservation = router.reserve_retained(&self.key.owner, message);
+            reservation.map(Some).ok_or_else(|| Cause::RetainedQuota(shorten(&message.topic)))
         } else {
-            Ok(message)
+            Ok(None)
         }
     }
 
@@ -193,8 +195,9 @@ impl Publisher {
             will.retain,
             self.fingerprint,
         )?;
+        self.check(&message)?;
         Ok(Will {
-            message: self.check(message, true)?,
+            message: message.into(),
             delay_seconds: will.properties.number(Property::WillDelay).unwrap_or(0),
             expiry_seconds: will
                 .properties
@@ -218,6 +221,7 @@ pub(super) struct OpenTopics {
     /// These wait for a count of completed operations.
     acks: VecDeque<(u64, oneshot::Sender<D2cReply>)>,
     subscriptions: VecDeque<(u64, PendingSubscription)>,
+    reservations: VecDeque<(u64, RetainedReservation)>,
     /// The messages with QoS 2 that the client has sent on this connection, until their PUBREL.
     unreleased: BTreeSet<PacketId>,
     receive_maximum: usize,
@@ -235,7 +239,7 @@ impl OpenTopics {
             retain,
             self.publisher.fingerprint,
         )?;
-        let message = self.publisher.check(message, false)?;
+        let reservation = self.publisher.check(&message)?;
         let packet_id = if let Delivery::ExactlyOnce(id) = delivery { Some(id) } else { None };
         // Some clients exceed the limit with QoS 1, which only makes them wait.
         if packet_id.is_some_and(|id| self.unreleased.insert(id))
@@ -243,8 +247,12 @@ impl OpenTopics {
         {
             return Err(Cause::ReceiveMaximum);
         }
-        Ok(self
-            .submit(Operation::Publish { message, packet_id: packet_id.map_or(0, PacketId::get) }))
+        let count = self.submit(Operation::Publish {
+            message: message.into(),
+            packet_id: packet_id.map_or(0, PacketId::get),
+        });
+        self.reservations.extend(reservation.map(|reservation| (count, reservation)));
+        Ok(count)
     }
 
     /// Returns `None` if there is nothing to wait for.
@@ -254,10 +262,13 @@ impl OpenTopics {
             return Ok(Some(self.submit(Operation::Release(id.get()))));
         }
         let qos = if kind == AckKind::Puback { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
-        self.session.update(|state| match state.find_qos(id.get()) {
+        self.session.update(|state| match state.find_progress(id.get()) {
             None => Ok(None),
-            Some(sent) if sent != qos => {
+            Some((sent, _)) if sent != qos => {
                 Err(Cause::Protocol("the acknowledgement does not match the QoS of its message"))
+            }
+            Some((_, false)) if kind == AckKind::Pubcomp => {
+                Err(Cause::Protocol("PUBCOMP before PUBREC"))
             }
             Some(_) if kind == AckKind::Pubrec && !code.is_error() => {
                 Ok(state.note_received(id.get()))
@@ -315,19 +326,10 @@ impl OpenTopics {
         self.session.update(|state| state.unacknowledged())
     }
 
-    /// Estimates its memory. A message counts in equal parts for its holders, whose number is taken from the first and the last one.
+    /// Estimates its memory.
     pub(super) fn bytes(&self) -> usize {
         self.session.update(|state| {
-            let holders = state
-                .waiting()
-                .front()
-                .into_iter()
-                .chain(state.waiting().back())
-                .map(|next| Arc::strong_count(&next.message))
-                .min();
-            let waiting = state.waiting_bytes() / holders.unwrap_or(1)
-                + state.waiting().len() * size_of::<TopicDelivery>();
-            state.operation_bytes() + waiting + 8 * self.unreleased.len()
+            state.operation_bytes() + state.waiting_memory() + 8 * self.unreleased.len()
         })
     }
 
@@ -343,6 +345,10 @@ impl OpenTopics {
         while let Some(Completion { count, filters }) =
             self.session.update(ConnectionState::take_completion)
         {
+            while self.reservations.pop_front_if(|(awaited, _)| *awaited <= count).is_some() {}
+            if self.reservations.is_empty() {
+                self.reservations.shrink_to_fit();
+            }
             while let Some((_, ack)) = self.acks.pop_front_if(|(awaited, _)| *awaited <= count) {
                 let _ = ack.send(Ok(()));
             }

@@ -392,7 +392,7 @@ answers! { leader:
         Ok(found.await?.into_iter().map(|(key, view)| (key, Json(view))).collect())
     };
     MeasureShard { partition } => leader.ask_shard(partition, |task| Ok(Json(task.shard.figures()))).await;
-    WatchTopics { key, after } => leader.ask_shard(leader.shard_of(&key), move |task| task.shard.watch(key, after, task.now()).map(Json)).await;
+    WatchTopics { key, after } => leader.watch_topics(key, after).await.map(Json);
     GetTopicRules {} => leader.state.read_topic_rules();
     PutTopicRules { rules, if_match } => leader.topic_access().put_rules(&rules, &if_match).await;
     PutAccount { name, change, is_new } => leader.topic_access().put_account(name, change, is_new).await;

@@ -105,6 +105,8 @@ impl Channel {
                     delivery.message.size() < LARGE_BYTES || large.insert(delivery.serial)
                 });
                 bytes += counted.map(|delivery| delivery.message.size()).sum::<usize>();
+                let details = deliveries.iter().filter_map(|delivery| delivery.details.as_ref());
+                bytes += details.map(|it| size_of_val(&it.identifiers[..])).sum::<usize>();
             }
             bytes += size_of_val(&next);
             outputs.push(next);

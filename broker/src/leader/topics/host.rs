@@ -1,5 +1,6 @@
 //! Gives a shard the records and the routes of its partition.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -41,8 +42,8 @@ impl Host for PartitionHost {
         })
     }
 
-    fn admit_retained(&self, owner: &Owner, message: &Arc<TopicMessage>) -> bool {
-        self.leader.retained().admit(owner, message, true)
+    fn reserve_retained(&self, owner: &Owner, message: &TopicMessage) -> Option<Box<dyn Any>> {
+        Some(Box::new(self.leader.retained().reserve(owner, message)?))
     }
 
     fn route(

@@ -19,17 +19,18 @@ use ironhub_api::requests::topics::FlushOutbox;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::PerPartition;
-use ironhub_domain::topics::SessionKey;
+use ironhub_domain::topics::{RouteKey, Serial, SessionKey, WatchPage};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 
 use self::reservations::Reservations;
+pub(crate) use self::reservations::RetainedReservation;
 use self::routes::KnownRoutes;
 use self::task::ShardTask;
 use super::Leader;
 use super::context::PartitionContext;
-use super::dispatch::calls::LEADER_TIME;
+use super::dispatch::calls::{LEADER_TIME, RETRY_PAUSE};
 
 /// Requests that wait for a shard. Further callers wait for room.
 const MAILBOX_MAX: usize = 1024;
@@ -45,7 +46,7 @@ pub(in crate::leader) struct TopicState {
     /// Closed while this node does not lead the partition.
     mailboxes: PerPartition<watch::Sender<Option<mpsc::Sender<Job>>>>,
     routes: KnownRoutes,
-    reservations: Mutex<Reservations>,
+    reservations: Arc<Mutex<Reservations>>,
 }
 
 impl Leader {
@@ -108,6 +109,27 @@ impl Leader {
         job: impl FnOnce(&mut ShardTask) -> Result<T, HubError> + Send + 'static,
     ) -> Result<T, HubError> {
         self.call_shard(partition, |task, reply| drop(reply.send(job(task)))).await
+    }
+
+    /// As after a SUBACK, the watch misses no message after its first reply.
+    pub(in crate::leader) async fn watch_topics(
+        &self,
+        key: SessionKey,
+        after: Option<Serial>,
+    ) -> Result<WatchPage, HubError> {
+        let (partition, route) = (self.shard_of(&key), RouteKey::of_filter(&key.client_id));
+        let page =
+            self.ask_shard(partition, move |task| task.shard.watch(key, after, task.now())).await?;
+        let routed = async {
+            while !self
+                .ask_shard(partition, move |task| Ok(task.shard.routes().is_active(route)))
+                .await?
+            {
+                sleep(RETRY_PAUSE).await;
+            }
+            Ok(page)
+        };
+        timeout(LEADER_TIME, routed).await.unwrap_or(Err(HubError::Busy))
     }
 
     /// Waits until all acknowledged messages are in the partitions of their subscribers.

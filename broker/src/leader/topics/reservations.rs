@@ -1,19 +1,25 @@
-//! Checks the limits of retained messages on the node of a publisher. A message counts from then on, although the replica on this node gets
-//! it only later.
+//! Checks the limits of retained messages on the node of a publisher. A message counts from then on, until it is stored.
+//!
+//! It reserves room also if it replaces a stored message, because that one can be deleted in the meantime.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::topics::{Owner, RetainedUsage, TopicMessage, TopicSettings};
+use parking_lot::Mutex;
 
-use crate::partition::topics::{read_retained, read_retained_usage};
+use crate::partition::topics::{read_retained_summary, read_retained_usage};
 
-/// Interval between searches for reservations that have ended. It is enough for a stored message to reach the replica.
-const SWEEP_EVERY: Duration = Duration::from_secs(1);
+/// More reservations are not counted exactly, because that needs a read for each. It is above the limit of a device.
+const RECOUNT_MAX: u64 = 256;
+/// The name under which the usage of all owners is counted.
+const HUB: &str = "";
 
-/// By how much a message raises a usage.
+/// An owner and a topic.
+type ReservationKey = (String, String);
+
+/// By how much messages raise a usage.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct Growth {
     messages: u64,
@@ -27,143 +33,170 @@ impl Growth {
             bytes: size.saturating_sub(former.unwrap_or(0)) as u64,
         }
     }
+
+    /// Returns that for the hub, and that for the owner.
+    fn read(
+        store: &dyn StateStore,
+        (owner, topic): &ReservationKey,
+        size: usize,
+    ) -> Result<[Self; 2], StorageError> {
+        let former = read_retained_summary(store, topic)?;
+        let own = former.as_ref().filter(|former| former.owner == *owner);
+        Ok([former.as_ref(), own].map(|former| Self::new(former.map(|it| it.size), size)))
+    }
+
+    fn replace(self, old: Self, new: Self) -> Self {
+        Self {
+            messages: self.messages + new.messages - old.messages,
+            bytes: self.bytes + new.bytes - old.bytes,
+        }
+    }
 }
 
-struct Reservation {
-    /// For the hub, and for the owner.
+/// The messages of an owner that are on their way to one topic.
+#[derive(Clone, Copy, Default)]
+struct Arriving {
+    /// From [`Growth::read`].
     growth: [Growth; 2],
+    /// Of the largest one.
     size: usize,
-    /// Exists while the message is on its way.
-    message: Weak<TopicMessage>,
-    was_gone: bool,
+    count: usize,
+}
+
+/// Keeps room for a message until it is dropped. The default keeps none.
+#[derive(Default)]
+pub(crate) struct RetainedReservation(Option<(Arc<Mutex<Reservations>>, ReservationKey)>);
+
+impl Drop for RetainedReservation {
+    fn drop(&mut self) {
+        let Some((shared, key)) = self.0.take() else { return };
+        let mut reservations = shared.lock();
+        let others = reservations
+            .all
+            .get(&key)
+            .filter(|all| all.count > 1)
+            .map(|all| Arriving { count: all.count - 1, ..*all });
+        reservations.set(key, others);
+    }
+}
+
+/// The reservations of an owner, or of the hub.
+#[derive(Clone, Copy, Default)]
+struct Reserved {
+    /// If they replace nothing.
+    at_most: Growth,
+    /// Valid while the stored usage equals `counted_at`.
+    exact: Growth,
+    counted_at: Option<RetainedUsage>,
 }
 
 #[derive(Default)]
 pub(super) struct Reservations {
-    /// By owner and topic.
-    all: BTreeMap<(String, String), Reservation>,
-    /// By owner. That of the hub has an empty name.
-    sums: BTreeMap<String, Growth>,
-    swept: Option<Instant>,
-    /// The usage of the hub when the stored messages were last removed.
-    compared: RetainedUsage,
+    all: BTreeMap<ReservationKey, Arriving>,
+    sums: BTreeMap<String, Reserved>,
 }
 
 impl Reservations {
-    pub(super) fn admit(
-        &mut self,
+    /// Returns `None` if there is no room.
+    pub(super) fn reserve(
+        shared: &Arc<Mutex<Self>>,
         store: &dyn StateStore,
         settings: &TopicSettings,
         owner: &Owner,
-        message: &Arc<TopicMessage>,
-        reserves: bool,
-    ) -> Result<bool, StorageError> {
-        let (key, size) = ((owner.label(), message.topic.clone()), message.size());
-        self.sweep();
+        message: &TopicMessage,
+    ) -> Result<Option<RetainedReservation>, StorageError> {
         if message.payload.is_empty() {
-            if reserves {
-                self.set(key, None);
-            }
-            return Ok(true);
+            return Ok(Some(RetainedReservation::default()));
         }
-        let former = read_retained(store, &message.topic)?;
-        let growth = [former.as_ref(), former.as_ref().filter(|former| former.owner == key.0)]
-            .map(|former| Growth::new(former.map(|former| former.message.size()), size));
-        if growth == <[Growth; 2]>::default()
-            || self.all.get(&key).is_some_and(|reserved| size <= reserved.size)
-        {
-            return Ok(true);
-        }
-        let limits = [None, Some(owner)].map(|owner| RetainedUsage::limit(owner, settings));
-        while !self.has_room(store, &key, growth, limits)? {
-            if !self.remove_stored(store)? {
-                return Ok(false);
+        let (key, size, mut reservations) =
+            ((owner.label(), message.topic.clone()), message.size(), shared.lock());
+        let mut arriving = reservations.all.get(&key).copied().unwrap_or_default();
+        if arriving.size < size {
+            (arriving.growth, arriving.size) = (Growth::read(store, &key, size)?, size);
+            for (at, owner) in [(1, Some(owner)), (0, None)] {
+                let limit = RetainedUsage::limit(owner, settings);
+                if !reservations.has_room(store, &key, at, arriving.growth[at], limit)? {
+                    return Ok(None);
+                }
             }
         }
-        if reserves {
-            self.set(
-                key,
-                Some(Reservation {
-                    growth,
-                    size,
-                    message: Arc::downgrade(message),
-                    was_gone: false,
-                }),
-            );
-        }
-        Ok(true)
+        reservations.set(key.clone(), Some(Arriving { count: arriving.count + 1, ..arriving }));
+        Ok(Some(RetainedReservation(Some((shared.clone(), key)))))
     }
 
+    /// `at` is 0 for the hub, and 1 for the owner.
     fn has_room(
-        &self,
+        &mut self,
         store: &dyn StateStore,
-        key: &(String, String),
-        growth: [Growth; 2],
-        limits: [RetainedUsage; 2],
+        key: &ReservationKey,
+        at: usize,
+        growth: Growth,
+        limit: RetainedUsage,
     ) -> Result<bool, StorageError> {
-        let replaced = self.all.get(key).map(|reserved| reserved.growth).unwrap_or_default();
-        for (at, name) in ["", &key.0].into_iter().enumerate() {
-            let (used, reserved) = (
-                read_retained_usage(store, name)?,
-                self.sums.get(name).copied().unwrap_or_default(),
-            );
-            let Growth { messages, bytes } = growth[at];
-            if messages > 0
-                && used.messages + reserved.messages - replaced[at].messages + messages
-                    > limits[at].messages
-                || bytes > 0
-                    && used.bytes + reserved.bytes - replaced[at].bytes + bytes > limits[at].bytes
-            {
-                return Ok(false);
-            }
+        if growth == Growth::default() {
+            return Ok(true);
         }
-        Ok(true)
+        let name = [HUB, &key.0][at];
+        let used = read_retained_usage(store, name)?;
+        let fits = |more: Growth| {
+            (growth.messages == 0 || used.messages + more.messages <= limit.messages)
+                && (growth.bytes == 0 || used.bytes + more.bytes <= limit.bytes)
+        };
+        let Reserved { at_most, counted_at, .. } = self.sum(name);
+        if fits(at_most.replace(Growth::default(), growth)) {
+            return Ok(true);
+        }
+        // Only the owner's own count then, so that a rough figure cannot take the room of others.
+        if at_most.messages > RECOUNT_MAX {
+            return Ok(fits(self.sum(&key.0).at_most.replace(Growth::default(), growth)));
+        }
+        if counted_at != Some(used) {
+            self.recount(store, name, used)?;
+        }
+        let replaced = self.all.get(key).map(|earlier| earlier.growth[at]).unwrap_or_default();
+        Ok(fits(self.sum(name).exact.replace(replaced, growth)))
     }
 
-    fn set(&mut self, key: (String, String), new: Option<Reservation>) {
-        let [old, more] = [self.all.remove(&key).as_ref(), new.as_ref()]
-            .map(|it| it.map(|it| it.growth).unwrap_or_default());
-        for (at, name) in [String::new(), key.0.clone()].into_iter().enumerate() {
-            let sum = self.sums.remove(&name).unwrap_or_default();
-            let sum = Growth {
-                messages: sum.messages + more[at].messages - old[at].messages,
-                bytes: sum.bytes + more[at].bytes - old[at].bytes,
-            };
-            self.sums.extend((sum != Growth::default()).then_some((name, sum)));
+    fn sum(&self, name: &str) -> Reserved {
+        self.sums.get(name).copied().unwrap_or_default()
+    }
+
+    fn set(&mut self, key: ReservationKey, new: Option<Arriving>) {
+        let old = self.all.remove(&key);
+        for (at, name) in [HUB, &key.0].into_iter().enumerate() {
+            let [old, new] = [&old, &new].map(|it| {
+                it.as_ref()
+                    .map(|it| (Growth::new(None, it.size), it.growth[at]))
+                    .unwrap_or_default()
+            });
+            let sum = self.sums.entry(name.into()).or_default();
+            sum.at_most = sum.at_most.replace(old.0, new.0);
+            sum.exact = sum.exact.replace(old.1, new.1);
+            if sum.at_most.messages == 0 {
+                self.sums.remove(name);
+            }
         }
         self.all.extend(new.map(|new| (key, new)));
     }
 
-    fn sweep(&mut self) {
-        let pause = self.swept.map_or(Duration::MAX, |time| time.elapsed());
-        if pause >= SWEEP_EVERY {
-            self.swept = Some(Instant::now());
-            let gone =
-                self.all.iter_mut().filter(|(_, reserved)| reserved.message.strong_count() == 0);
-            let ended = gone.filter_map(|(key, reserved)| {
-                (std::mem::replace(&mut reserved.was_gone, true) || pause >= 2 * SWEEP_EVERY)
-                    .then(|| key.clone())
-            });
-            Vec::from_iter(ended).into_iter().for_each(|key| self.set(key, None));
+    /// Compares the reservations of an owner, or all, with the stored messages again.
+    fn recount(
+        &mut self,
+        store: &dyn StateStore,
+        name: &str,
+        used: RetainedUsage,
+    ) -> Result<(), StorageError> {
+        let selected = self
+            .all
+            .range((name.to_owned(), String::new())..)
+            .take_while(|(key, _)| name == HUB || key.0 == name);
+        for (key, old) in Vec::from_iter(selected.map(|(key, old)| (key.clone(), *old))) {
+            let growth = Growth::read(store, &key, old.size)?;
+            self.set(key, Some(Arriving { growth, ..old }));
         }
-    }
-
-    /// Removes the reservations that count twice, or for a message that was stored and deleted. Returns whether there were any.
-    fn remove_stored(&mut self, store: &dyn StateStore) -> Result<bool, StorageError> {
-        let (usage, before) = (read_retained_usage(store, "")?, self.all.len());
-        if std::mem::replace(&mut self.compared, usage) != usage {
-            let all = self.all.iter().map(|(key, reserved)| {
-                (key.clone(), reserved.size, reserved.message.strong_count() == 0)
-            });
-            for (key, size, is_gone) in Vec::from_iter(all) {
-                if is_gone
-                    || read_retained(store, &key.1)?
-                        .is_some_and(|stored| stored.message.size() >= size)
-                {
-                    self.set(key, None);
-                }
-            }
+        if let Some(sum) = self.sums.get_mut(name) {
+            sum.counted_at = Some(used);
         }
-        Ok(self.all.len() < before)
+        Ok(())
     }
 }

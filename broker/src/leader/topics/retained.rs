@@ -1,6 +1,5 @@
 //! Retained messages. The system leader stores and reads them, and the node of a publisher checks their limits.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_api::commands::TopicCommand;
@@ -12,6 +11,7 @@ use ironhub_domain::topics::{
 };
 use tokio::sync::Semaphore;
 
+use super::reservations::{Reservations, RetainedReservation};
 use crate::clock;
 use crate::leader::{Leader, run_blocking};
 use crate::metrics::topics::set_retained;
@@ -41,16 +41,16 @@ impl RetainedMessages<'_> {
         read_retained_usage(self.leader.state.store(), "").map_err(hub_error)
     }
 
-    /// Whether the limits have room for a message. An accepted one is always stored, so the messages on their way from other nodes can exceed them. While
+    /// Returns `None` if the limits have no room for a message. An accepted one is always stored, so the messages on their way from other nodes can exceed them. While
     /// its replica is being replaced, a node accepts all.
-    pub(crate) fn admit(self, owner: &Owner, message: &Arc<TopicMessage>, reserves: bool) -> bool {
+    pub(crate) fn reserve(
+        self,
+        owner: &Owner,
+        message: &TopicMessage,
+    ) -> Option<RetainedReservation> {
         let (state, settings) = (&self.leader.state, self.leader.facts().settings.load().topics);
-        state
-            .topics
-            .reservations
-            .lock()
-            .admit(state.store(), &settings, owner, message, reserves)
-            .unwrap_or(true)
+        Reservations::reserve(&state.topics.reservations, state.store(), &settings, owner, message)
+            .unwrap_or(Some(RetainedReservation::default()))
     }
 }
 

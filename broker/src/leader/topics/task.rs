@@ -55,6 +55,8 @@ pub(in crate::leader) struct ShardTask {
     leader: Leader,
     context: Arc<PartitionContext>,
     patience: Duration,
+    /// Without the current facts, this node also refuses new channels.
+    lacked_facts: bool,
     /// The number of splits that the partition has had. The next one begins with the end of the term.
     splits: usize,
     calls: Calls,
@@ -160,6 +162,7 @@ impl ShardTask {
             splits: layout.count_splits(context.id()),
             calls: Calls::new(leader.clone(), context.partition().clone()),
             new_inputs: 0,
+            lacked_facts: false,
             senders: Vec::new(),
             forwarders: VecDeque::new(),
             stored_forwarders: Vec::new(),
@@ -179,8 +182,12 @@ impl ShardTask {
 
     fn work(&mut self) -> Result<Next, HubError> {
         let Some(conditions) = read_conditions(&self.leader, self.patience) else {
+            self.lacked_facts = true;
             return Ok(Next::Wait(Some(RETRY_PAUSE)));
         };
+        if std::mem::take(&mut self.lacked_facts) {
+            self.shard.await_resumes(&conditions);
+        }
         let now = conditions.now;
         self.new_inputs = 0;
         self.senders.drain(..).for_each(|reply| drop(reply.send(Ok(()))));

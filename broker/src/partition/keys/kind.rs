@@ -98,6 +98,7 @@ kinds! {
     0x85 RETAINED: Keep,
     0x86 RETAINED_USAGE: Keep,
     0x87 RETAINED_POSITION: Keep,
+    0x88 RETAINED_SUMMARY: Keep,
 }
 
 /// In the event area: rows of the built-in endpoint.

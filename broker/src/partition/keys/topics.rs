@@ -2,7 +2,8 @@
 
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::topics::{
-    Retained, RetainedUsage, RouteKey, RouteState, Serial, TopicMessage, TopicRow, name,
+    Retained, RetainedSummary, RetainedUsage, RouteKey, RouteState, Serial, TopicMessage, TopicRow,
+    name,
 };
 
 use super::kind::*;
@@ -53,6 +54,10 @@ pub(in crate::partition) fn routes(partition: PartitionId) -> KeyRange {
 
 pub(in crate::partition) fn retained(topic: &str) -> Key<Retained> {
     Key::new(key(SYSTEM, RETAINED, topic.as_bytes()))
+}
+
+pub(in crate::partition) fn retained_summary(topic: &str) -> Key<RetainedSummary> {
+    Key::new(key(SYSTEM, RETAINED_SUMMARY, topic.as_bytes()))
 }
 
 pub(in crate::partition) fn retained_topic(key: &[u8]) -> Option<&str> {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::operations::Unfinished;
 use super::session::{SESSION_MEMORY, Session};
-use super::{Context, RECEIVER_COST, TopicShard};
+use super::{Conditions, Context, RECEIVER_COST, TopicShard};
 use crate::HubError;
 use crate::event::{MessageSource, Origin};
 use crate::time::RunningMs;
@@ -16,6 +16,9 @@ use crate::topics::{
 
 /// Time for a connection to hand over what it has received when a newer one arrives, in milliseconds.
 const TAKEOVER_MS: u64 = 1000;
+
+/// Enough for the attempts of a client while one of its nodes is cut off.
+const REPLACED_MAX: usize = 8;
 
 /// A connection on one channel.
 pub(super) struct Attachment {
@@ -40,7 +43,30 @@ pub(super) struct Candidate {
 
 impl TopicShard {
     pub fn receive(&mut self, channel: ChannelId, inputs: Vec<(ConnectionId, Input)>) {
-        self.inputs.extend(inputs.into_iter().map(|input| (channel, Some(input))));
+        for (connection, input) in inputs {
+            // It has resumed in time, however long its input waits.
+            if matches!(input, Input::Connect(_) | Input::Resume { .. })
+                && let Some(serial) = self.context.connections.get(&connection)
+                && let Some(session) = self.sessions.get_mut(serial)
+                && session.successor.is_none()
+            {
+                session.disconnect_at = None;
+            }
+            self.inputs.push_back((channel, Some((connection, input))));
+        }
+    }
+
+    /// Gives the connections without a channel their whole time to resume, after a period in which they could not.
+    pub fn await_resumes(&mut self, conditions: &Conditions) {
+        for session in self.sessions.values_mut() {
+            if session.record.connection.is_some()
+                && session.attachment.is_none()
+                && session.successor.is_none()
+            {
+                session.disconnect_at = Some(RunningMs(conditions.now.0 + conditions.patience_ms));
+                session.wake(&mut self.context);
+            }
+        }
     }
 
     /// Its connections end unless they resume in time.
@@ -102,13 +128,24 @@ impl TopicShard {
     }
 
     fn admit(&mut self, candidate: Candidate, origin: Origin) -> Result<(), EndReason> {
-        if self.context.outbox.is_overfull(&self.context.quotas.find(&candidate.login.key.owner)) {
+        let login = &candidate.login;
+        let quota = self.context.quotas.find(&login.key.owner);
+        if self.context.outbox.is_overfull(&quota)
+            || login
+                .will
+                .as_ref()
+                .is_some_and(|will| !quota.admits_will(will, &self.context.conditions))
+        {
             return Err(EndReason::OverQuota);
         }
-        let login = &candidate.login;
+        let mut replaced = Vec::new();
         if let Some(session) =
             self.keys.get(&login.key).and_then(|serial| self.sessions.get_mut(serial))
         {
+            replaced.clone_from(&session.record.replaced);
+            if replaced.contains(&candidate.connection) {
+                return Err(EndReason::TakenOver);
+            }
             session.review(&mut self.context);
             if session.record.connection.is_some() {
                 session.add_successor(candidate, &mut self.context);
@@ -125,7 +162,6 @@ impl TopicShard {
             }
         }
         let existing = self.keys.get(&login.key).copied();
-        let quota = self.context.quotas.find(&login.key.owner);
         let is_full = self.context.quotas.clients() >= PARTITION_SESSIONS_MAX
             || quota.sessions.get() >= self.context.conditions.settings.sessions_max;
         let memory = login.will.as_ref().map_or(0, |will| will.message.size());
@@ -141,7 +177,7 @@ impl TopicShard {
             self.add_session(session)
         });
         let session = self.sessions.get_mut(&serial).ok_or(EndReason::Lost)?;
-        session.record.origin = Some(origin);
+        (session.record.origin, session.record.replaced) = (Some(origin), replaced);
         session.connect(candidate, existing.is_some(), &mut self.context);
         Ok(())
     }
@@ -294,6 +330,10 @@ impl Session {
         };
         self.disconnect_at = None;
         let record = &mut self.record;
+        if reason == EndReason::TakenOver {
+            record.replaced.insert(0, connection.id);
+            record.replaced.truncate(REPLACED_MAX);
+        }
         record.offline_since = context.conditions.now;
         record.expiry_seconds = goodbye.expiry_seconds.unwrap_or(record.expiry_seconds);
         record.written_through =

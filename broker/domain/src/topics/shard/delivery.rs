@@ -84,7 +84,7 @@ impl Session {
             ),
             _ => {}
         }
-        context.settle(&entry);
+        context.settle(&entry, &self.quota);
         self.release(entry, context);
         self.store_later(context);
     }
@@ -215,7 +215,7 @@ impl Session {
             let must_store = entry.message.may_be_retained
                 && entry.qos != Qos::AtMostOnce
                 && context.messages.is_spilled(&entry);
-            context.settle(&entry);
+            context.settle(&entry, &self.quota);
             self.release(entry, context);
             if must_store {
                 self.store(context);

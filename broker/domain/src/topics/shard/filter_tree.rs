@@ -2,23 +2,76 @@
 
 use std::collections::BTreeMap;
 
-use crate::topics::Serial;
+use super::session::Session;
+use super::subscriptions::Subscriber;
+use crate::topics::{Grants, Owner, Serial, SessionKey};
 
-/// A tree with a node for each level of a filter, and a value for each session that uses the filter.
-pub(super) struct FilterTree<T> {
-    children: BTreeMap<Box<str>, Box<Self>>,
-    /// Sorted. Most filters have one session, for which a map would be large.
-    values: Vec<(Serial, T)>,
+/// The subscriptions of a shard, except shared ones.
+#[derive(Default)]
+pub(super) struct Filters {
+    common: FilterTree,
+    /// In the common tree, an account could slow down the publishers of topics for which it has no rule.
+    wide: BTreeMap<Owner, WideFilters>,
 }
 
-impl<T> Default for FilterTree<T> {
-    fn default() -> Self {
-        Self { children: BTreeMap::new(), values: Vec::new() }
+/// The filters of one account that are wider than its rules.
+struct WideFilters {
+    /// Of any of its sessions.
+    key: SessionKey,
+    grants: Grants,
+    tree: FilterTree,
+}
+
+impl Filters {
+    /// Adds or replaces a subscription. After a change of the session's rules, it must be removed first.
+    pub(super) fn insert(&mut self, filter: &str, session: &Session, subscriber: Subscriber) {
+        let (key, mut tree) = (&session.record.key, &mut self.common);
+        if session.grants.is_wide(key, filter) {
+            let wide = self.wide.entry(key.owner.clone()).or_insert_with(|| WideFilters {
+                key: key.clone(),
+                grants: Grants::default(),
+                tree: FilterTree::default(),
+            });
+            wide.grants = session.grants.clone();
+            tree = &mut wide.tree;
+        }
+        tree.insert(filter, session.serial, subscriber);
+    }
+
+    pub(super) fn remove(&mut self, filter: &str, session: &Session) {
+        let owner = &session.record.key.owner;
+        self.common.remove(filter, session.serial);
+        if let Some(wide) = self.wide.get_mut(owner) {
+            wide.tree.remove(filter, session.serial);
+            if wide.tree.children.is_empty() {
+                self.wide.remove(owner);
+            }
+        }
+    }
+
+    /// Appends the subscriptions that match a topic, with their sessions. Returns the number of steps.
+    pub(super) fn find<'a>(
+        &'a self,
+        topic: &str,
+        found: &mut Vec<&'a (Serial, Subscriber)>,
+    ) -> usize {
+        let readers =
+            self.wide.values().filter(|wide| wide.grants.allows_any_client(&wide.key, topic));
+        let trees = readers.map(|wide| &wide.tree).chain([&self.common]);
+        self.wide.len() + trees.map(|tree| tree.find(Some(topic), found)).sum::<usize>()
     }
 }
 
-impl<T> FilterTree<T> {
-    pub(super) fn insert(&mut self, filter: &str, session: Serial, value: T) {
+/// A tree with a node for each level of a filter, and a value for each session that uses the filter.
+#[derive(Default)]
+struct FilterTree {
+    children: BTreeMap<Box<str>, Box<Self>>,
+    /// Sorted. Most filters have one session, for which a map would be large.
+    values: Vec<(Serial, Subscriber)>,
+}
+
+impl FilterTree {
+    fn insert(&mut self, filter: &str, session: Serial, value: Subscriber) {
         let node = filter
             .split('/')
             .fold(self, |node, level| node.children.entry(level.into()).or_default());
@@ -28,7 +81,7 @@ impl<T> FilterTree<T> {
         }
     }
 
-    pub(super) fn remove(&mut self, filter: &str, session: Serial) {
+    fn remove(&mut self, filter: &str, session: Serial) {
         let (level, rest) = split_level(filter);
         let Some(child) = self.children.get_mut(level) else { return };
         match (rest, child.search(session)) {
@@ -48,11 +101,7 @@ impl<T> FilterTree<T> {
     }
 
     /// Appends the values of the filters that match the remaining levels of a topic. Returns the number of nodes that it has visited.
-    pub(super) fn find<'a>(
-        &'a self,
-        topic: Option<&str>,
-        found: &mut Vec<&'a (Serial, T)>,
-    ) -> usize {
+    fn find<'a>(&'a self, topic: Option<&str>, found: &mut Vec<&'a (Serial, Subscriber)>) -> usize {
         found.extend(self.children.get("#").into_iter().flat_map(|all| &all.values));
         let Some((level, rest)) = topic.map(split_level) else {
             found.extend(&self.values);

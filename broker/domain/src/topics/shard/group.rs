@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use super::delivery::TURN_COST;
 use super::messages::Entry;
 use super::queue::{InFlight, Queue};
+use super::quota::Quota;
 use super::session::Session;
 use super::subscriptions::Subscriber;
 use super::{Context, TopicShard};
@@ -201,7 +203,7 @@ impl Session {
         let message = sent.entry.message.load(&*context.host, &mut context.changes.cost)?;
         let content =
             EnvelopeContent::Assign { session: address.session, connection, lock, message };
-        context.outbox.push(Some(address.place), content, Some(&self.quota), &mut context.changes);
+        context.outbox.push(Some(address.place), content, &self.quota, &mut context.changes);
         self.store(context);
         Ok(())
     }
@@ -230,7 +232,7 @@ impl Session {
         context.outbox.push(
             Some(group_key(filter).place()),
             content,
-            Some(&self.quota),
+            &self.quota,
             &mut context.changes,
         );
     }
@@ -259,7 +261,7 @@ impl Session {
         context.outbox.push(
             Some(group_key(filter).place()),
             content,
-            Some(&self.quota),
+            &self.quota,
             &mut context.changes,
         );
         self.store(context);
@@ -276,7 +278,7 @@ impl Session {
         }) {
             if let Some(sent) = self.queue.get_mut(message) {
                 sent.record.is_settled = true;
-                context.settle(&sent.entry);
+                context.settle(&sent.entry, &self.quota);
             }
         }
     }
@@ -304,12 +306,12 @@ impl TopicShard {
 
 impl Context {
     /// Has no effect unless the message is that of a group.
-    pub(super) fn settle(&mut self, entry: &Entry) {
+    pub(super) fn settle(&mut self, entry: &Entry, quota: &Rc<Quota>) {
         if let Some(lock) = entry.lock() {
             self.outbox.push(
                 Some(lock.place),
                 EnvelopeContent::Settle(lock),
-                None,
+                quota,
                 &mut self.changes,
             );
         }

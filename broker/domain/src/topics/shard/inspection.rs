@@ -94,7 +94,7 @@ impl TopicShard {
             return false;
         };
         session.must_end = Some(EndReason::Operator);
-        self.context.ready.push_front(session.serial);
+        self.context.ready.push_front(session.quota.lane, session.serial);
         true
     }
 

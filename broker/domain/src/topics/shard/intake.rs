@@ -7,7 +7,7 @@ use super::messages::cost_of;
 use super::{Forward, RECEIVER_COST, TopicShard};
 use crate::HubError;
 use crate::ids::PartitionId;
-use crate::topics::limits::PARTITION_SESSIONS_MAX;
+use crate::topics::limits::{DELIVERY_IDENTIFIERS_MAX, PARTITION_SESSIONS_MAX};
 use crate::topics::{
     DropReason, Envelope, EnvelopeContent, Lane, Qos, Receiver, Receivers, Serial, SourcePosition,
     TopicMessage,
@@ -30,31 +30,28 @@ pub(super) struct Incoming {
 
 impl Incoming {
     /// Returns the next envelope that is new and whose lane has not reached this cost, and moves the position behind it.
-    fn next(&mut self, position: &mut SourcePosition, cost_max: usize) -> Option<EnvelopeContent> {
+    fn next(&mut self, position: &mut SourcePosition, cost_max: usize) -> Option<Envelope> {
         if !std::mem::replace(&mut self.has_begun, true) {
             for lane in &self.held {
                 position.behind.entry(*lane).or_insert(position.last);
             }
         }
-        for Envelope { serial, content, .. } in &mut self.envelopes {
-            let lane = content.lane();
-            let reached =
-                lane.and_then(|lane| position.behind.get_mut(&lane)).unwrap_or(&mut position.last);
-            match lane {
-                _ if serial <= *reached => {}
-                Some(lane) if self.costs.get(&lane).is_some_and(|cost| *cost >= cost_max) => {
-                    // Later envelopes of this lane must not overtake it, even if the next commit has a larger budget.
-                    self.costs.insert(lane, usize::MAX);
-                    position.behind.entry(lane).or_insert(position.last);
-                    self.held.insert(lane);
-                    self.postponed.push(serial);
-                }
-                _ => {
-                    *reached = serial;
-                    position.last = position.last.max(serial);
-                    return Some(content);
-                }
+        for envelope in &mut self.envelopes {
+            let Envelope { serial, lane, .. } = envelope;
+            let reached = position.behind.get_mut(&lane).unwrap_or(&mut position.last);
+            if serial <= *reached {
+                continue;
             }
+            if self.costs.get(&lane).is_none_or(|cost| *cost < cost_max) {
+                *reached = serial;
+                position.last = position.last.max(serial);
+                return Some(envelope);
+            }
+            // Later envelopes of this lane must not overtake it, even if the next commit has a larger budget.
+            self.costs.insert(lane, usize::MAX);
+            position.behind.entry(lane).or_insert(position.last);
+            self.held.insert(lane);
+            self.postponed.push(serial);
         }
         if self.last >= position.last {
             position.behind.retain(|lane, _| self.held.contains(lane));
@@ -78,6 +75,7 @@ impl TopicShard {
     }
 
     pub(super) fn take_envelope(&mut self) -> Result<bool, HubError> {
+        let cost_max = self.context.conditions.lane_cost_max / self.incoming.len().max(1);
         let Some(incoming) =
             self.incoming.front_mut().filter(|_| !self.context.messages.is_journal_full())
         else {
@@ -86,7 +84,7 @@ impl TopicShard {
         // Also without a subscriber: only the commit proves that no other leader has a newer one.
         self.are_counters_changed = true;
         let position = self.counters.positions.entry(incoming.source).or_default();
-        let Some(content) = incoming.next(position, self.context.conditions.lane_cost_max) else {
+        let Some(Envelope { lane, content, .. }) = incoming.next(position, cost_max) else {
             self.context
                 .changes
                 .commit
@@ -94,13 +92,12 @@ impl TopicShard {
                 .extend(self.incoming.pop_front().map(|ended| ended.postponed));
             return Ok(true);
         };
+        // A quarter of the bytes counts for the lane, so that a full forward fits its budget unless others wait.
+        let uncounted = self.context.changes.cost + content.size() / 4 * 3;
         self.context.changes.cost += 4 * RECEIVER_COST;
         match content {
-            EnvelopeContent::Published { message, lane, .. } => {
-                let (before, receivers) =
-                    (self.context.changes.cost, self.find_receivers(&message));
-                *self.incoming[0].costs.entry(lane).or_default() +=
-                    self.context.changes.cost - before + RECEIVER_COST * receivers.len();
+            EnvelopeContent::Published { message, .. } => {
+                let receivers = self.find_receivers(&message);
                 self.context.retained.note_live(&message, &receivers);
                 self.enqueue(message, receivers);
             }
@@ -114,20 +111,21 @@ impl TopicShard {
             }
             EnvelopeContent::Settle(lock) => self.take_settlement(lock),
         }
+        *self.incoming[0].costs.entry(lane).or_default() +=
+            self.context.changes.cost.saturating_sub(uncounted);
         Ok(true)
     }
 
     /// A session with several matching subscriptions gets one copy, with the highest QoS (MQTT 5.0 §3.3.4).
     fn find_receivers(&mut self, message: &TopicMessage) -> Vec<Receiver> {
         let (changes, mut found) = (&mut self.context.changes, Vec::new());
-        changes.cost +=
-            4 * (self.context.filters.find(Some(&message.topic), &mut found) + found.len());
+        changes.cost += 4 * (self.context.filters.find(&message.topic, &mut found) + found.len());
         found.sort_by_key(|(session, _)| *session);
         let (mut receivers, sessions) = (Vec::new(), found.chunk_by(|one, next| one.0 == next.0));
         let share = MORE_IDENTIFIERS_MAX
             / sessions.clone().filter(|matches| matches.len() > 1).count().max(1);
         for matches in sessions {
-            let mut identifiers_left = share;
+            let mut identifiers_left = share.min(DELIVERY_IDENTIFIERS_MAX - 1);
             let session = &self.sessions[&matches[0].0];
             let is_own = matches.iter().any(|(_, subscriber)| subscriber.no_local)
                 && session.record.key.fingerprint() == message.publisher;

@@ -56,6 +56,7 @@ impl TopicShard {
             incoming: Default::default(),
             compaction_due: None,
             first_step: 0,
+            turn_cost: 0,
             context,
         };
         ShardLoader { shard, layout, in_flight: BTreeMap::new() }
@@ -117,6 +118,7 @@ impl ShardLoader {
 
     fn enqueue(&mut self, message: Rc<StoredMessage>, receivers: &Receivers) {
         let Context { messages, changes, .. } = &mut self.shard.context;
+        let mut ended = Vec::new();
         for receiver in &receivers.list {
             let Some(session) = self.shard.sessions.get_mut(&receiver.session) else { continue };
             let entry = messages.create_entry(&message, receiver);
@@ -127,18 +129,19 @@ impl ShardLoader {
                 {
                     session.queue.push(entry)
                 }
-                None => drop(messages.release(entry, changes)),
+                None => ended.push(entry),
             }
+        }
+        for entry in ended {
+            messages.release(entry, changes);
         }
         messages.release_message(message, changes);
     }
 
     pub fn finish(mut self, conditions: Conditions) -> TopicShard {
-        let patience_ms = conditions.patience_ms;
+        self.shard.await_resumes(&conditions);
         self.shard.context.conditions = conditions;
         for session in self.shard.sessions.values_mut() {
-            session.disconnect_at =
-                session.record.connection.as_ref().map(|_| self.shard.context.after(patience_ms));
             if let Some(members) = &mut session.members {
                 session.queue.in_flight().iter().for_each(|sent| members.count(sent, 1));
             }

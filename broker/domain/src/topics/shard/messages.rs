@@ -1,8 +1,8 @@
 //! The messages that wait for sessions. Each is stored once, however many sessions wait for it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::rc::Rc;
+use std::rc::{self, Rc};
 use std::sync::{Arc, Weak};
 
 use super::changes::Changes;
@@ -18,12 +18,33 @@ const JOURNAL_MS: u64 = 1000;
 /// The size of the journal above which this happens earlier.
 const JOURNAL_BYTES_MAX: usize = 8 << 20;
 
+/// The weight of a stored list of receivers that is never worth shortening.
+const SHORT_LIST_WEIGHT: usize = 32;
+
 pub(super) struct StoredMessage {
     pub(super) serial: Serial,
     pub(super) size: usize,
     /// Also set if the body was on disk when the shard was loaded.
     pub(super) may_be_retained: bool,
     body: RefCell<Weak<TopicMessage>>,
+    /// Of its entries; see [`weigh`].
+    weight: Cell<usize>,
+    long_list: RefCell<Option<Box<LongList>>>,
+}
+
+/// The receivers in the row of a message. No limit counts those that have left, so the row is written again when they are the majority.
+struct LongList {
+    sessions: Vec<Serial>,
+    weight: usize,
+}
+
+/// Counts a receiver and its identifiers.
+fn weigh(details: Option<&ReceiverDetails>) -> usize {
+    1 + details.map_or(0, |details| details.identifiers.len())
+}
+
+fn weigh_list(receivers: &Receivers) -> usize {
+    receivers.list.iter().map(|receiver| weigh(receiver.details.as_deref())).sum()
 }
 
 impl StoredMessage {
@@ -34,7 +55,35 @@ impl StoredMessage {
             size: receivers.size,
             may_be_retained,
             body: body.into(),
+            weight: Cell::new(0),
+            long_list: RefCell::new(None),
         })
+    }
+
+    fn note_row(&self, receivers: &Receivers) {
+        let (weight, sessions) =
+            (weigh_list(receivers), receivers.list.iter().map(|it| it.session));
+        self.long_list.replace(
+            (weight > SHORT_LIST_WEIGHT)
+                .then(|| Box::new(LongList { sessions: sessions.collect(), weight })),
+        );
+    }
+
+    /// Writes its row with those of the sessions that still have it.
+    fn write_row<'a>(
+        &self,
+        sessions: impl Iterator<Item = Serial>,
+        find: impl Fn(Serial, Serial) -> Option<&'a Entry>,
+        changes: &mut Changes,
+    ) {
+        let list = sessions.filter_map(|session| {
+            let Entry { qos, retain, details, .. } = find(session, self.serial)?;
+            Some(Receiver { session, qos: *qos, retain: *retain, details: details.clone() })
+        });
+        let receivers = Receivers { message: self.serial, size: self.size, list: list.collect() };
+        self.note_row(&receivers);
+        let cost = RECEIVER_COST * (4 + weigh_list(&receivers));
+        changes.put(self.serial, TopicRow::Message(receivers), cost);
     }
 
     /// Reads from the disk unless somebody has the body in memory.
@@ -83,7 +132,7 @@ impl Entry {
 }
 
 /// The memory of a [`StoredMessage`] whose body is on disk.
-const MESSAGE_MEMORY: usize = 176;
+const MESSAGE_MEMORY: usize = 200;
 
 struct JournalEntry {
     stored: Rc<StoredMessage>,
@@ -109,6 +158,8 @@ pub(super) struct MessageStore {
     disk_bytes: usize,
     memory: usize,
     entries: usize,
+    /// The messages whose rows must be shortened, with the sessions in them.
+    overlong: VecDeque<(rc::Weak<StoredMessage>, Vec<Serial>)>,
 }
 
 impl MessageStore {
@@ -138,7 +189,9 @@ impl MessageStore {
     /// Adds a message that has rows of its own. The result must end with [`Self::release_message`].
     pub(super) fn add_spilled(&mut self, receivers: &Receivers) -> Rc<StoredMessage> {
         self.count_spilled(receivers);
-        StoredMessage::new(receivers, Weak::new())
+        let stored = StoredMessage::new(receivers, Weak::new());
+        stored.note_row(receivers);
+        stored
     }
 
     fn count_spilled(&mut self, receivers: &Receivers) {
@@ -159,6 +212,7 @@ impl MessageStore {
             details: receiver.details.clone(),
         };
         self.entries += 1;
+        message.weight.update(|weight| weight + weigh(entry.details.as_deref()));
         self.memory += entry.memory();
         entry
     }
@@ -171,12 +225,16 @@ impl MessageStore {
     pub(super) fn release(&mut self, entry: Entry, changes: &mut Changes) -> bool {
         let is_spilled = self.is_spilled(&entry);
         self.entries -= 1;
+        entry.message.weight.update(|weight| weight - weigh(entry.details.as_deref()));
         self.memory -= entry.memory();
         self.release_message(entry.message, changes);
         is_spilled
     }
 
     pub(super) fn release_message(&mut self, message: Rc<StoredMessage>, changes: &mut Changes) {
+        let list =
+            message.long_list.borrow_mut().take_if(|list| list.weight > 3 * message.weight.get());
+        self.overlong.extend(list.map(|list| (Rc::downgrade(&message), list.sessions)));
         // The journal has a reference of its own.
         if let Some(unused) = Rc::into_inner(message) {
             self.disk_bytes -= unused.size;
@@ -216,7 +274,10 @@ impl MessageStore {
     }
 
     pub(super) fn due(&self) -> Option<RunningMs> {
-        self.journal.front().map(|row| if self.is_journal_full() { RunningMs(0) } else { row.due })
+        if self.is_journal_full() || !self.overlong.is_empty() {
+            return Some(RunningMs(0));
+        }
+        self.journal.front().map(|row| row.due)
     }
 
     /// Deletes the oldest rows of the journal as far as all their messages are delivered.
@@ -224,22 +285,40 @@ impl MessageStore {
         while self.journal.front().is_some_and(|row| {
             row.entries.iter().rev().all(|entry| Rc::strong_count(&entry.stored) == 1)
         }) {
-            self.spill(changes, |_, _| false);
+            self.spill(changes, |_, _| None);
         }
     }
 
-    /// Deletes the oldest row of the journal, and writes rows for the messages that a session still `holds`.
-    pub(super) fn spill(&mut self, changes: &mut Changes, holds: impl Fn(Serial, Serial) -> bool) {
+    /// Does one step of the work that is [due](Self::due). `find` takes a session and a message.
+    pub(super) fn compact<'a>(
+        &mut self,
+        changes: &mut Changes,
+        find: impl Fn(Serial, Serial) -> Option<&'a Entry>,
+    ) {
+        let is_full = self.is_journal_full();
+        let Some((message, sessions)) = self.overlong.pop_front_if(|_| !is_full) else {
+            return self.spill(changes, find);
+        };
+        if let Some(message) = message.upgrade() {
+            changes.cost += sessions.len();
+            message.write_row(sessions.into_iter(), find, changes);
+        }
+    }
+
+    /// Deletes the oldest row of the journal, and writes rows for the messages that a session still has.
+    fn spill<'a>(
+        &mut self,
+        changes: &mut Changes,
+        find: impl Fn(Serial, Serial) -> Option<&'a Entry>,
+    ) {
         let Some(row) = self.journal.pop_front() else { return };
         changes.delete(row.key);
         for JournalEntry { stored, body, receivers } in row.entries {
             self.journal_bytes -= cost_of(&receivers);
             if Rc::strong_count(&stored) > 1 {
-                let mut receivers = Arc::unwrap_or_clone(receivers);
-                receivers.list.retain(|receiver| holds(receiver.session, stored.serial));
                 self.count_spilled(&receivers);
-                let cost = cost_of(&receivers);
-                changes.put(stored.serial, TopicRow::Message(receivers), cost);
+                stored.write_row(receivers.list.iter().map(|it| it.session), &find, changes);
+                changes.cost += stored.size;
                 changes.commit.bodies.insert(stored.serial, Some(body));
             }
         }
@@ -247,10 +326,5 @@ impl MessageStore {
 }
 
 pub(super) fn cost_of(receivers: &Receivers) -> usize {
-    let identifiers: usize = receivers
-        .list
-        .iter()
-        .filter_map(|receiver| Some(receiver.details.as_ref()?.identifiers.len()))
-        .sum();
-    receivers.size + (receivers.list.len() + identifiers) * RECEIVER_COST
+    receivers.size + weigh_list(receivers) * RECEIVER_COST
 }

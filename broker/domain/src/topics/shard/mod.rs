@@ -27,7 +27,9 @@ mod retained;
 mod route_set;
 mod session;
 mod subscriptions;
+mod turns;
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -35,7 +37,7 @@ use bytes::Bytes;
 
 use self::changes::Changes;
 pub use self::changes::Commit;
-use self::filter_tree::FilterTree;
+use self::filter_tree::Filters;
 use self::intake::Incoming;
 use self::messages::MessageStore;
 pub use self::outbox::{Forward, Outbox};
@@ -43,7 +45,7 @@ use self::quota::Quotas;
 use self::retained::RetainedReads;
 pub use self::route_set::RouteSet;
 use self::session::Session;
-use self::subscriptions::Subscriber;
+use self::turns::Turns;
 use super::{
     AccessList, ChannelId, ConnectionId, Input, Output, Owner, Serial, SessionKey, ShardCounters,
     TopicMessage, TopicRow, TopicSettings,
@@ -57,6 +59,8 @@ use crate::time::RunningMs;
 
 /// The cost after which a commit gets no further step. The largest step has 3.2 MB, and a command 4 MiB.
 const COMMIT_COST_MAX: usize = 768 << 10;
+/// The cost after which the sessions of the next owner have their turn.
+const OWNER_TURN_COST: usize = 128 << 10;
 /// The cost of one receiver of a message.
 const RECEIVER_COST: usize = 16;
 /// Time for which a change may stay unwritten if its loss only repeats a message with QoS 1, in milliseconds.
@@ -80,8 +84,8 @@ pub trait Host {
     fn load_body(&self, message: Serial) -> Result<TopicMessage, HubError>;
     /// The generation id of a device or module in this partition, if it exists and is enabled.
     fn find_generation(&self, identity: &IdentityId) -> Result<Option<String>, HubError>;
-    /// Whether the limits of retained messages have room for this one.
-    fn admit_retained(&self, owner: &Owner, message: &Arc<TopicMessage>) -> bool;
+    /// Reserves room within the limits of retained messages, until the result is dropped. Returns `None` if there is none.
+    fn reserve_retained(&self, owner: &Owner, message: &TopicMessage) -> Option<Box<dyn Any>>;
     /// Encodes a message for the event logs to which it is routed. Fails if a route selects it and it is too large.
     fn route(
         &self,
@@ -103,7 +107,7 @@ pub struct Conditions {
     pub is_disk_full: bool,
     /// Time for a connection to resume after its channel or its leader is lost.
     pub patience_ms: u64,
-    /// The work for one [`Lane`](super::Lane) after which a forward postpones its other messages. A receiver costs 20.
+    /// The work for one [`Lane`](super::Lane) after which its other messages are postponed. The waiting forwards share it. A receiver costs 20.
     pub lane_cost_max: usize,
 }
 
@@ -119,6 +123,8 @@ pub struct TopicShard {
     compaction_due: Option<RunningMs>,
     /// The kind of work that begins the next commit.
     first_step: usize,
+    /// The cost of the sessions since the last turn of an owner ended.
+    turn_cost: usize,
     context: Context,
 }
 
@@ -129,14 +135,14 @@ struct Context {
     changes: Changes,
     messages: MessageStore,
     outbox: Outbox,
-    filters: FilterTree<Subscriber>,
+    filters: Filters,
     subscription_count: usize,
     routes: RouteSet,
     quotas: Quotas,
     retained: RetainedReads,
     connections: BTreeMap<ConnectionId, Serial>,
     /// The sessions that have work.
-    ready: VecDeque<Serial>,
+    ready: Turns<Serial>,
     /// The sessions that wait for the outbox or for routes.
     blocked: Vec<Serial>,
     timers: BTreeSet<(RunningMs, Serial)>,
@@ -238,8 +244,9 @@ impl TopicShard {
     }
 
     fn run_session(&mut self) -> Result<bool, HubError> {
-        let Some(serial) = self.context.ready.pop_front() else { return Ok(false) };
+        let Some(serial) = self.context.ready.pop() else { return Ok(false) };
         let Some(session) = self.sessions.get_mut(&serial) else { return Ok(true) };
+        let before = self.context.changes.cost;
         session.run(&mut self.context)?;
         if let Some(successor) = session.take_successor() {
             // If the successor is refused, the session may be over.
@@ -247,6 +254,11 @@ impl TopicShard {
             self.connect(successor)?;
         } else if session.is_over(&self.context) {
             self.remove_session(serial);
+        }
+        self.turn_cost += self.context.changes.cost - before;
+        if self.turn_cost >= OWNER_TURN_COST {
+            self.turn_cost = 0;
+            self.context.ready.end_turn();
         }
         Ok(true)
     }
@@ -268,8 +280,8 @@ impl TopicShard {
     fn compact(&mut self) -> Result<bool, HubError> {
         let Context { conditions, changes, messages, outbox, .. } = &mut self.context;
         if messages.due().is_some_and(|due| due <= conditions.now) {
-            messages.spill(changes, |session, message| {
-                self.sessions.get(&session).is_some_and(|session| session.queue.holds(message))
+            messages.compact(changes, |session, message| {
+                self.sessions.get(&session)?.queue.get(message)
             });
             return Ok(true);
         }

@@ -9,7 +9,7 @@ use crate::device_log::{Cause, Event};
 use crate::time::RunningMs;
 use crate::topics::connection::shrink_if_empty;
 use crate::topics::{
-    DropReason, EndReason, EnvelopeContent, FilterOutcome, Goodbye, Operation, Output, Owner,
+    DropReason, EndReason, EnvelopeContent, FilterOutcome, Goodbye, Lane, Operation, Output, Owner,
     RouteKey, Serial, TopicAction, TopicMessage, TopicSubscription, name,
 };
 
@@ -36,7 +36,7 @@ enum Wait {
     Subscribed {
         routes: Vec<RouteKey>,
         /// The envelope that joins the last group.
-        joined: Serial,
+        joined: (Lane, Serial),
         until: RunningMs,
     },
 }
@@ -192,7 +192,11 @@ impl Session {
 
     pub(super) fn publish(&mut self, mut message: Arc<TopicMessage>, context: &mut Context) {
         // Other messages may have taken the room since the frontend checked it.
-        if message.retain && !context.host.admit_retained(&self.record.key.owner, &message) {
+        let reservation = message
+            .retain
+            .then(|| context.host.reserve_retained(&self.record.key.owner, &message))
+            .flatten();
+        if message.retain && reservation.is_none() {
             Arc::make_mut(&mut message).retain = false;
             context.changes.count_drop(DropReason::RetainedFull);
             let detail = format!("no room to retain the message for {:?}", message.topic);
@@ -224,10 +228,13 @@ impl Session {
         context.changes.commit.published += 1;
         context.outbox.push(
             None,
-            EnvelopeContent::Published { message, owner, lane: self.quota.lane },
-            Some(&self.quota),
+            EnvelopeContent::Published { message, owner },
+            &self.quota,
             &mut context.changes,
         );
+        if let Some(reservation) = reservation {
+            context.outbox.hold_until_prepared(reservation, &self.quota);
+        }
     }
 
     fn subscribe_all(
@@ -259,7 +266,14 @@ impl Session {
             }
         }));
         let joined = if has_shared { context.outbox.last() } else { Serial::default() };
-        (outcomes, Wait::Subscribed { routes, joined, until: context.after(SUBSCRIBE_MS) })
+        (
+            outcomes,
+            Wait::Subscribed {
+                routes,
+                joined: (self.quota.lane, joined),
+                until: context.after(SUBSCRIBE_MS),
+            },
+        )
     }
 
     /// Returns whether an operation has completed.

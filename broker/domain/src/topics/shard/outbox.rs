@@ -4,6 +4,7 @@
 //! node has all routes from before then. A new subscriber registers its route before it reads retained messages, so it gets each message
 //! in at least one of the two ways.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included};
 use std::rc::Rc;
@@ -12,16 +13,19 @@ use super::changes::Changes;
 use super::quota::Quota;
 use crate::ids::PartitionId;
 use crate::partition::{KeyHash, PartitionLayout};
+use crate::topics::limits::OWNER_SHARED_SUBSCRIPTIONS_MAX;
 use crate::topics::{Envelope, EnvelopeContent, Lane, Retained, RouteTable, Serial, TopicRow};
 
 /// The size at which a call gets no further envelope.
 const CALL_BYTES: usize = 512 << 10;
 /// Retained messages in one call. Every node applies them.
 const CALL_RETAINED_MAX: usize = 256;
-/// Envelopes in one call of a lane that the destination has just postponed.
-const SLOW_LANE_ENVELOPES: usize = 64;
+/// Retained messages of one owner that wait for such a call. All later envelopes wait behind them.
+const OWNER_RETAINED_MAX: usize = 2 * CALL_RETAINED_MAX;
 /// The envelopes of one owner.
 const OWNER_BYTES_MAX: usize = 1 << 20;
+/// Each reconnect of a member makes two joins. This is enough for several of all members of an owner.
+const OWNER_JOINS_MAX: usize = 8 * OWNER_SHARED_SUBSCRIPTIONS_MAX;
 /// Enough for a while without a leader of a destination.
 const BYTES_MAX: usize = 32 << 20;
 
@@ -46,24 +50,33 @@ struct Pending {
 
 #[derive(Default)]
 struct Destination {
-    queue: VecDeque<Serial>,
+    queue: VecDeque<(Serial, Lane)>,
     /// The envelopes in the running call.
     sent: Vec<Serial>,
-    slow: BTreeSet<Lane>,
+    /// For the lanes of which the destination has recently postponed envelopes.
+    windows: BTreeMap<Lane, Window>,
+}
+
+/// Numbers of envelopes of a lane in a call.
+#[derive(Default)]
+struct Window {
+    max: usize,
+    offered: usize,
 }
 
 impl Destination {
     /// Returns the envelopes and the held lanes of the next call.
     fn begin_call(&mut self, pending: &BTreeMap<Serial, Pending>) -> (Vec<Envelope>, Vec<Lane>) {
         let (mut envelopes, mut bytes) = (Vec::new(), 0);
-        let mut counts = BTreeMap::from_iter(self.slow.iter().map(|lane| (*lane, 0)));
-        for envelope in self.queue.iter().map(|serial| &pending[serial].envelope) {
-            if let Some(count) = envelope.content.lane().and_then(|lane| counts.get_mut(&lane)) {
-                *count += 1;
-                if *count > SLOW_LANE_ENVELOPES {
+        self.windows.values_mut().for_each(|window| window.offered = 0);
+        for (serial, lane) in &self.queue {
+            if let Some(window) = self.windows.get_mut(lane) {
+                window.offered += 1;
+                if window.offered > window.max {
                     continue;
                 }
             }
+            let envelope = &pending[serial].envelope;
             self.sent.push(envelope.serial);
             envelopes.push(envelope.clone());
             bytes += envelope.content.size();
@@ -71,14 +84,23 @@ impl Destination {
                 break;
             }
         }
-        (
-            envelopes,
-            counts
-                .into_iter()
-                .filter(|(_, count)| *count > SLOW_LANE_ENVELOPES)
-                .map(|(lane, _)| lane)
-                .collect(),
-        )
+        let held = self.windows.iter().filter(|(_, window)| window.offered > window.max);
+        (envelopes, held.map(|(lane, _)| *lane).collect())
+    }
+
+    /// Removes the confirmed envelopes. The next call has as many of a postponed lane as this one could deliver, and then the number grows.
+    fn end_call(&mut self, confirmed: &[Serial], postponed: BTreeSet<Lane>) {
+        self.windows.retain(|_, window| window.offered > window.max);
+        self.windows.values_mut().for_each(|window| window.max += window.max.div_ceil(2));
+        self.windows.extend(postponed.iter().map(|lane| (*lane, Window { max: 1, offered: 0 })));
+        let mut ended = confirmed.iter().peekable();
+        self.queue.retain(|(serial, lane)| {
+            let has_ended = ended.next_if_eq(&serial).is_some();
+            if has_ended && postponed.contains(lane) {
+                self.windows.entry(*lane).or_default().max += 1;
+            }
+            !has_ended
+        });
     }
 }
 
@@ -90,7 +112,7 @@ pub struct Outbox {
     /// The part of `bytes` by which owners exceed [`OWNER_BYTES_MAX`].
     excess_bytes: usize,
     /// The pending envelopes with which members join their groups.
-    joins: BTreeSet<Serial>,
+    joins: BTreeMap<Lane, BTreeSet<Serial>>,
     /// The rows, each by its last envelope, and the number of envelopes that remain in it.
     rows: BTreeMap<Serial, usize>,
     /// Rows with envelopes that have ended.
@@ -102,6 +124,8 @@ pub struct Outbox {
     prepared_through: Serial,
     matched_through: Serial,
     is_preparing: bool,
+    /// For the retained messages that are not prepared.
+    reservations: VecDeque<(Serial, Rc<Quota>, Box<dyn Any>)>,
     /// After a split, earlier envelopes of the sessions may still be in the outbox of the parent.
     awaits_parent: bool,
     /// The number of partitions when the envelopes were matched.
@@ -128,27 +152,39 @@ impl Outbox {
         &mut self,
         to: Option<KeyHash>,
         content: EnvelopeContent,
-        quota: Option<&Rc<Quota>>,
+        quota: &Rc<Quota>,
         changes: &mut Changes,
     ) -> Serial {
         let serial = changes.next_serial();
         changes.cost += content.size();
-        self.insert(Envelope { serial, to, content }, quota.cloned());
+        self.insert(Envelope { serial, to, lane: quota.lane, content }, Some(quota.clone()));
         serial
+    }
+
+    /// Keeps the reservation for the retained message that was just pushed.
+    pub(super) fn hold_until_prepared(&mut self, reservation: Box<dyn Any>, quota: &Rc<Quota>) {
+        quota.unprepared.update(|count| count + 1);
+        self.reservations.push_back((self.last(), quota.clone(), reservation));
     }
 
     fn insert(&mut self, envelope: Envelope, quota: Option<Rc<Quota>>) {
         self.count(envelope.content.size().cast_signed(), quota.as_deref());
-        self.joins.extend(
-            matches!(envelope.content, EnvelopeContent::Join { .. }).then_some(envelope.serial),
-        );
+        if let EnvelopeContent::Join { .. } = envelope.content {
+            self.joins.entry(envelope.lane).or_default().insert(envelope.serial);
+        }
         self.pending.insert(envelope.serial, Pending { envelope, remaining: 0, quota });
     }
 
     fn remove(&mut self, serial: Serial) {
         let Some(Pending { envelope, quota, .. }) = self.pending.remove(&serial) else { return };
         self.count(-envelope.content.size().cast_signed(), quota.as_deref());
-        self.joins.remove(&serial);
+        if self
+            .joins
+            .get_mut(&envelope.lane)
+            .is_some_and(|joins| joins.remove(&serial) && joins.is_empty())
+        {
+            self.joins.remove(&envelope.lane);
+        }
         if let Some((key, count)) = self.rows.range_mut(serial..).next() {
             *count -= 1;
             self.outdated.insert(*key);
@@ -177,6 +213,7 @@ impl Outbox {
     pub(super) fn has_room(&self, quota: &Quota, memory_max: usize) -> bool {
         let bytes_max = BYTES_MAX.min(memory_max);
         self.bytes_for(quota) < bytes_max
+            && quota.unprepared.get() < OWNER_RETAINED_MAX
             && quota.outbox_bytes.get()
                 < if self.failing.is_empty() { OWNER_BYTES_MAX } else { bytes_max / 2 }
     }
@@ -192,6 +229,8 @@ impl Outbox {
     /// Wills and joins cannot wait for room, so they can exceed the limit.
     pub(super) fn is_overfull(&self, quota: &Quota) -> bool {
         self.bytes_for(quota) >= 2 * BYTES_MAX
+            || quota.outbox_bytes.get() >= BYTES_MAX / 4 * 3
+            || self.joins.get(&quota.lane).is_some_and(|joins| joins.len() >= OWNER_JOINS_MAX)
     }
 
     /// The newest envelope that has not ended.
@@ -205,9 +244,10 @@ impl Outbox {
             && self.pending.first_key_value().is_none_or(|(first, _)| *first > serial)
     }
 
-    /// Whether all joins up to this envelope have taken effect.
-    pub(super) fn has_joined(&self, serial: Serial) -> bool {
-        !self.awaits_parent && self.joins.first().is_none_or(|first| *first > serial)
+    /// Whether all joins of a lane up to this envelope have taken effect.
+    pub(super) fn has_joined(&self, (lane, serial): (Lane, Serial)) -> bool {
+        !self.awaits_parent
+            && self.joins.get(&lane).and_then(BTreeSet::first).is_none_or(|first| *first > serial)
     }
 
     pub(super) fn take_progress(&mut self) -> bool {
@@ -300,6 +340,11 @@ impl Outbox {
 
     pub fn end_preparing(&mut self, last: Serial) {
         (self.prepared_through, self.is_preparing, self.has_progressed) = (last, false, true);
+        while let Some((_, quota, _)) =
+            self.reservations.pop_front_if(|(serial, ..)| *serial <= last)
+        {
+            quota.unprepared.update(|count| count - 1);
+        }
     }
 
     /// Matches the prepared envelopes, and returns the calls to start. Each must end with [`Self::end_forward`].
@@ -347,9 +392,10 @@ impl Outbox {
             }
             pending.remaining = found.len();
             unwanted.extend(found.is_empty().then_some(*serial));
+            let item = (*serial, pending.envelope.lane);
             found
                 .iter()
-                .for_each(|id| self.destinations.entry(*id).or_default().queue.push_back(*serial));
+                .for_each(|id| self.destinations.entry(*id).or_default().queue.push_back(item));
             self.has_progressed = true;
         }
         unwanted.into_iter().for_each(|serial| self.remove(serial));
@@ -375,12 +421,9 @@ impl Outbox {
         };
         self.failing.remove(&id);
         confirmed.retain(|serial| postponed.binary_search(serial).is_err());
-        destination.slow = postponed
-            .iter()
-            .filter_map(|serial| self.pending.get(serial)?.envelope.content.lane())
-            .collect();
-        let mut ended = confirmed.iter().peekable();
-        destination.queue.retain(|serial| ended.next_if_eq(&serial).is_none());
+        let lanes =
+            postponed.iter().filter_map(|serial| Some(self.pending.get(serial)?.envelope.lane));
+        destination.end_call(&confirmed, lanes.collect());
         if destination.queue.is_empty() {
             self.destinations.remove(&id);
         }

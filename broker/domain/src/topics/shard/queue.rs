@@ -32,9 +32,12 @@ impl Queue {
         self.in_flight.iter().map(|sent| &sent.entry).chain(&self.waiting)
     }
 
-    pub(super) fn holds(&self, message: Serial) -> bool {
-        self.find(message).is_some()
-            || self.waiting.binary_search_by_key(&message, |entry| entry.message.serial).is_ok()
+    pub(super) fn get(&self, message: Serial) -> Option<&Entry> {
+        if let Some(at) = self.find(message) {
+            return Some(&self.in_flight[at].entry);
+        }
+        self.waiting
+            .get(self.waiting.binary_search_by_key(&message, |entry| entry.message.serial).ok()?)
     }
 
     pub(super) fn waiting(&self) -> &VecDeque<Entry> {
@@ -53,9 +56,7 @@ impl Queue {
     pub(super) fn pop(&mut self) -> Option<Entry> {
         let entry = self.waiting.pop_front()?;
         self.waiting_bytes -= entry.message.size;
-        if self.waiting.capacity() > 4 * self.waiting.len().max(4) {
-            self.waiting.shrink_to_fit();
-        }
+        shrink(&mut self.waiting);
         Some(entry)
     }
 
@@ -106,11 +107,19 @@ impl Queue {
     pub(super) fn remove(&mut self, message: Serial) -> Option<InFlight> {
         let sent = self.in_flight.remove(self.find(message)?)?;
         self.in_flight_bytes -= sent.entry.message.size;
-        shrink_if_empty(&mut self.in_flight);
+        shrink(&mut self.in_flight);
         Some(sent)
     }
 
     pub(super) fn into_entries(self) -> impl Iterator<Item = Entry> {
         self.in_flight.into_iter().map(|sent| sent.entry).chain(self.waiting)
+    }
+}
+
+/// The limits count entries, not capacity.
+fn shrink<T>(queue: &mut VecDeque<T>) {
+    shrink_if_empty(queue);
+    if queue.capacity() > 4 * queue.len().max(4) {
+        queue.shrink_to_fit();
     }
 }

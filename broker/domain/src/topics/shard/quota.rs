@@ -10,7 +10,8 @@ use super::{COMMIT_COST_MAX, Conditions, Context, TopicShard};
 use crate::device::rate_limit::Usage;
 use crate::partition::KeyHash;
 use crate::time::RunningMs;
-use crate::topics::{DropReason, EndReason, Lane, Owner, SessionRecord};
+use crate::topics::limits::{LARGE_WILLS_BYTES_MAX, SMALL_WILL_BYTES};
+use crate::topics::{DropReason, EndReason, Lane, Owner, SessionRecord, Will};
 
 /// Interval between searches for owners that can be forgotten, in milliseconds.
 const SWEEP_MS: u64 = 10_000;
@@ -22,7 +23,13 @@ pub(super) struct Quota {
     /// Of sessions, wills and subscriptions.
     memory: Cell<usize>,
     pub(super) outbox_bytes: Cell<usize>,
+    /// Its retained messages in the outbox that are not stored as such yet.
+    pub(super) unprepared: Cell<usize>,
+    /// The sum of [`excess_of`] its wills.
+    pub(super) will_bytes: Cell<usize>,
     pub(super) lane: Lane,
+    /// The same for an owner and the groups that it has founded.
+    payer: KeyHash,
     pub(super) shared_subscriptions: Cell<usize>,
     /// The number of filters for each set of levels with `+`.
     pub(super) patterns: RefCell<BTreeMap<u32, usize>>,
@@ -36,6 +43,16 @@ impl Quota {
     pub(super) fn exceeds_rate(&self, conditions: &Conditions) -> bool {
         self.rate.borrow().exceeds(1, conditions.device_rate, conditions.now.0)
     }
+
+    /// A will can wait neither for the rate of a device nor for room in the outbox.
+    pub(super) fn admits_will(&self, will: &Will, conditions: &Conditions) -> bool {
+        !self.rate.borrow().exceeds(2, conditions.device_rate, conditions.now.0)
+            && (excess_of(will) == 0 || self.will_bytes.get() < LARGE_WILLS_BYTES_MAX)
+    }
+}
+
+pub(super) fn excess_of(will: &Will) -> usize {
+    will.message.size().saturating_sub(SMALL_WILL_BYTES)
 }
 
 #[derive(Default)]
@@ -63,6 +80,7 @@ impl Quotas {
         let quota = self.owners.entry(key.owner.label() + founder).or_insert_with_key(|name| {
             Rc::new(Quota {
                 lane: Lane(KeyHash::of(name).high_bits()),
+                payer: KeyHash::of(if founder.is_empty() { name } else { founder }),
                 is_of_groups: key.owner == Owner::Group,
                 ..Quota::default()
             })
@@ -137,6 +155,17 @@ impl Context {
 
 type Weight = fn(&Entry) -> usize;
 
+/// The size to which the largest owners must shrink to free `excess` together.
+fn find_level(mut totals: Vec<usize>, excess: usize) -> usize {
+    totals.sort_unstable_by_key(|total| Reverse(*total));
+    let mut sum = 0;
+    let levels = totals.iter().zip(1..).map(|(total, count)| {
+        sum += total;
+        usize::saturating_sub(sum, excess) / count
+    });
+    levels.max().unwrap_or_default()
+}
+
 impl TopicShard {
     /// Drops the oldest messages if the queues exceed a limit, beginning with the largest session of the largest owner.
     pub(super) fn evict(&mut self) {
@@ -144,25 +173,26 @@ impl TopicShard {
         let (mut owners, mut sessions) = (BTreeMap::<_, (usize, usize)>::new(), Vec::new());
         for session in self.sessions.values_mut() {
             let weight = session.queue.iter().map(weigh).sum::<usize>();
-            let (total, largest) = owners.entry(Rc::as_ptr(&session.quota)).or_default();
+            let (total, largest) = owners.entry(session.quota.payer).or_default();
             (*total, *largest) = (*total + weight, weight.max(*largest));
             sessions.extend((weight > 0).then_some((weight, session)));
         }
         // Small owners and sessions must not suffer for large ones. A remaining excess waits for the next commit.
-        let largest_total = owners.values().map(|(total, _)| *total).max().unwrap_or_default();
-        sessions.retain(|(weight, session)| {
-            let (total, largest) = owners[&Rc::as_ptr(&session.quota)];
-            2 * total >= largest_total && 2 * weight >= largest
-        });
+        let level = find_level(owners.values().map(|(total, _)| *total).collect(), excess);
+        sessions.retain(|(weight, session)| 2 * weight >= owners[&session.quota.payer].1);
         sessions.sort_by_cached_key(|(weight, session)| {
-            Reverse((owners[&Rc::as_ptr(&session.quota)], *weight))
+            Reverse((owners[&session.quota.payer], *weight))
         });
         for (weight, session) in sessions {
             if excess == 0 || self.context.changes.cost > COMMIT_COST_MAX {
                 return;
             }
+            let (total, _) = owners.entry(session.quota.payer).or_default();
+            if *total <= level {
+                continue;
+            }
             let mut freed = 0;
-            while freed < excess.min(weight.div_ceil(2))
+            while freed < excess.min(weight.div_ceil(2)).min(*total - level)
                 && let Some(entry) = session.take_waiting().or_else(|| {
                     session.take_assigned(
                         session.queue.in_flight().front()?.record.message,
@@ -178,7 +208,7 @@ impl TopicShard {
                 (session.must_end, freed) = (Some(EndReason::OverQuota), weight);
             }
             session.wake(&mut self.context);
-            excess = excess.saturating_sub(freed);
+            (excess, *total) = (excess.saturating_sub(freed), total.saturating_sub(freed));
         }
     }
 }

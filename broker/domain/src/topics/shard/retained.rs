@@ -1,11 +1,11 @@
 //! Queues the retained messages for new subscriptions, page by page, as fast as their clients take them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound::{Excluded, Unbounded};
 
 use super::operations::THROTTLE_MS;
 use super::session::Session;
 use super::subscriptions::Subscriber;
+use super::turns::Turns;
 use super::{Context, TopicShard};
 use crate::HubError;
 use crate::partition::KeyHash;
@@ -32,11 +32,12 @@ struct Read {
 #[derive(Default)]
 pub(super) struct RetainedReads {
     /// The sessions that want a page. Their owners take turns.
-    turns: BTreeMap<Lane, VecDeque<Serial>>,
-    last_turn: Lane,
+    turns: Turns<Serial>,
     waiting: BTreeSet<Serial>,
     running: VecDeque<Read>,
     pages: VecDeque<RetainedPage>,
+    /// The subscriptions whose last page was in doubt.
+    pub(super) rereading: BTreeSet<Serial>,
     /// For the sessions of the running reads: the hashes of topic and payload of the retained messages that they have got live since.
     /// A page may be older, and must not replace them.
     live: BTreeMap<Serial, BTreeMap<KeyHash, KeyHash>>,
@@ -57,11 +58,8 @@ impl RetainedReads {
     }
 
     fn take_turn(&mut self) -> Option<Serial> {
-        self.last_turn =
-            *self.turns.range((Excluded(self.last_turn), Unbounded)).chain(&self.turns).next()?.0;
-        let mut sessions = self.turns.remove(&self.last_turn)?;
-        let session = sessions.pop_front()?;
-        self.turns.extend((!sessions.is_empty()).then_some((self.last_turn, sessions)));
+        let session = self.turns.pop()?;
+        self.turns.end_turn();
         self.waiting.take(&session)
     }
 
@@ -83,7 +81,7 @@ impl Session {
 
     pub(super) fn request_retained(&mut self, context: &mut Context) {
         if self.wants_retained(context) && context.retained.waiting.insert(self.serial) {
-            context.retained.turns.entry(self.quota.lane).or_default().push_back(self.serial);
+            context.retained.turns.push(self.quota.lane, self.serial);
         } else if self.subscriptions.unread().next().is_some()
             && self.quota.exceeds_rate(&context.conditions)
         {
@@ -144,10 +142,12 @@ impl TopicShard {
             if reads.running.back().is_none_or(|last| last.session != session)
                 && reads.waiting.insert(session)
             {
-                reads.turns.entry(lane).or_default().push_front(session);
+                reads.turns.push_front(lane, session);
             }
         }
-        reads.last_turn = reads.running.back().map_or(reads.last_turn, |last| last.lane);
+        if let Some(last) = reads.running.back() {
+            reads.turns.end_turn_of(last.lane);
+        }
         reads.pages = pages.into();
     }
 
@@ -160,6 +160,7 @@ impl TopicShard {
         };
         let Some(read) = context.retained.running.pop_front() else { return Ok(true) };
         let Some(session) = self.sessions.get_mut(&read.session) else { return Ok(true) };
+        session.review(context);
         session.wake(context);
         let record = session
             .subscriptions
@@ -168,6 +169,16 @@ impl TopicShard {
         let Some(record) = record.filter(|_| session.wants_retained(context)).cloned() else {
             return Ok(true);
         };
+        // A live message can also be the older one, if it was late. A second read is certain to be newer than it.
+        if !context.retained.rereading.remove(&read.subscription)
+            && page
+                .messages
+                .iter()
+                .any(|it| context.retained.is_superseded(read.session, &it.message))
+        {
+            context.retained.rereading.insert(read.subscription);
+            return Ok(true);
+        }
         let subscriber = Subscriber::new(&record.subscription);
         session.store_subscription(
             read.subscription,

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::turns::Turns;
 use crate::time::RunningMs;
-use crate::topics::{RouteChange, RouteKey};
+use crate::topics::{Lane, RouteChange, RouteKey};
 
 /// Routes that one change adds, and that it removes. Every node applies them.
 const CHANGE_ROUTES_MAX: usize = 2048;
@@ -16,6 +17,8 @@ pub struct RouteSet {
     needed: BTreeMap<RouteKey, usize>,
     /// Needed routes that are in no change yet.
     missing: BTreeSet<RouteKey>,
+    /// Their order. It can also have routes that are no longer missing.
+    turns: Turns<RouteKey>,
     /// Registered routes that are not needed.
     unused: BTreeSet<RouteKey>,
     removal_due: Option<RunningMs>,
@@ -27,11 +30,14 @@ pub struct RouteSet {
 }
 
 impl RouteSet {
-    pub(super) fn add(&mut self, key: RouteKey) {
+    pub(super) fn add(&mut self, key: RouteKey, lane: Lane) {
         let count = self.needed.entry(key).or_default();
         *count += 1;
         if *count == 1 && !self.unused.remove(&key) {
             self.missing.insert(key);
+        }
+        if self.missing.contains(&key) {
+            self.turns.push(lane, key);
         }
     }
 
@@ -40,6 +46,9 @@ impl RouteSet {
             *count -= 1;
         } else if self.needed.remove(&key).is_some() && !self.missing.remove(&key) {
             self.unused.insert(key);
+        }
+        if self.missing.is_empty() {
+            self.turns = Turns::default();
         }
     }
 
@@ -67,6 +76,8 @@ impl RouteSet {
     pub fn reset(&mut self, stored: Vec<RouteKey>) {
         self.unused = BTreeSet::from_iter(stored);
         self.missing = self.needed.keys().copied().filter(|key| !self.unused.remove(key)).collect();
+        self.turns = Turns::default();
+        self.missing.iter().for_each(|key| self.turns.push(Lane::default(), *key));
         (self.adding, self.is_confirmed) = (None, false);
     }
 
@@ -81,7 +92,13 @@ impl RouteSet {
         if self.adding.is_some() || self.is_settled() && !removes {
             return None;
         }
-        let added = take_first(&mut self.missing);
+        let mut added = Vec::new();
+        while added.len() < CHANGE_ROUTES_MAX
+            && let Some(key) = self.turns.pop()
+        {
+            self.turns.end_turn();
+            added.extend(self.missing.take(&key));
+        }
         let removed = if removes { take_first(&mut self.unused) } else { Vec::new() };
         self.adding = Some(added.iter().copied().collect());
         Some(RouteChange {

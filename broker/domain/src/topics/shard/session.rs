@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::connections::{Attachment, Candidate};
 use super::group::Members;
 use super::queue::Queue;
-use super::quota::Quota;
+use super::quota::{Quota, excess_of};
 use super::subscriptions::Subscriptions;
 use super::{Context, RECEIVER_COST};
 use crate::HubError;
@@ -39,6 +39,7 @@ pub(super) struct Session {
     pub(super) must_end: Option<EndReason>,
     /// Only in a group.
     pub(super) members: Option<Box<Members>>,
+
     /// With the key of its row.
     will: Option<(Serial, Will)>,
     needs_review: bool,
@@ -64,6 +65,7 @@ impl Session {
             last_packet_id: 0,
             unreleased: Default::default(),
             dropped: 0,
+            replaced: Vec::new(),
         };
         let mut session = Self::new(context.changes.next_serial(), record, context);
         session.store(context);
@@ -76,7 +78,7 @@ impl Session {
         context
             .connections
             .extend(record.connection.as_ref().map(|connection| (connection.id, serial)));
-        context.ready.push_back(serial);
+        context.ready.push(quota.lane, serial);
         Self {
             serial,
             quota,
@@ -128,7 +130,7 @@ impl Session {
     /// Gives the session a turn.
     pub(super) fn wake(&mut self, context: &mut Context) {
         if !std::mem::replace(&mut self.is_ready, true) {
-            context.ready.push_back(self.serial);
+            context.ready.push(self.quota.lane, self.serial);
         }
     }
 
@@ -228,9 +230,10 @@ impl Session {
             self.disconnect(EndReason::NotAllowed, Goodbye::default(), context);
             self.must_end = self.must_end.or((!exists).then_some(EndReason::NotAllowed));
         }
-        if std::mem::replace(&mut self.grants, grants) != self.grants || self.grants.is_empty() {
+        let former = std::mem::replace(&mut self.grants, grants);
+        if former != self.grants || self.grants.is_empty() {
             self.unchecked_through = context.changes.last();
-            self.remove_forbidden_subscriptions(context);
+            self.review_subscriptions(&former, context);
         }
     }
 
@@ -265,6 +268,7 @@ impl Session {
 
     pub(super) fn load_will(&mut self, key: Serial, will: Will, context: &mut Context) {
         context.quotas.charge(&self.quota, will.message.size());
+        self.quota.will_bytes.update(|bytes| bytes + excess_of(&will));
         self.will = Some((key, will));
     }
 
@@ -283,6 +287,7 @@ impl Session {
         let (key, former) = former?;
         context.changes.delete(key);
         context.quotas.refund(&self.quota, former.message.size());
+        self.quota.will_bytes.update(|bytes| bytes - excess_of(&former));
         Some(former)
     }
 

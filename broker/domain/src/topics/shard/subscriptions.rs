@@ -12,8 +12,8 @@ use crate::topics::limits::{
     WILDCARD_PATTERNS_MAX,
 };
 use crate::topics::{
-    Owner, Qos, Receiver, ReceiverDetails, RetainHandling, RouteKey, Serial, SubscriptionRecord,
-    TopicMessage, TopicRow, TopicSubscription, name,
+    Grants, Owner, Qos, Receiver, ReceiverDetails, RetainHandling, RouteKey, Serial,
+    SubscriptionRecord, TopicMessage, TopicRow, TopicSubscription, name,
 };
 
 /// A subscription in the tree of filters.
@@ -167,11 +167,12 @@ impl Session {
             all.shared.insert(serial);
             self.quota.shared_subscriptions.update(|count| count + usize::from(is_new));
         } else {
-            context.filters.insert(filter, self.serial, Subscriber::new(&record.subscription));
+            context.filters.insert(filter, self, Subscriber::new(&record.subscription));
             if is_new {
-                context.routes.add(RouteKey::of_filter(filter));
+                context.routes.add(RouteKey::of_filter(filter), self.quota.lane);
             }
         }
+        let all = &mut self.subscriptions;
         all.unread.remove(&serial);
         all.unread.extend(record.retained_after.is_some().then_some(serial));
         all.records.insert(serial, Box::new(record));
@@ -189,6 +190,7 @@ impl Session {
     fn unload_subscription(&mut self, serial: Serial, filter: &str, context: &mut Context) {
         self.subscriptions.records.remove(&serial);
         self.subscriptions.unread.remove(&serial);
+        context.retained.rereading.remove(&serial);
         context.quotas.refund(&self.quota, memory_of(filter));
         if let Entry::Occupied(mut count) =
             self.quota.patterns.borrow_mut().entry(pattern_of(filter))
@@ -204,7 +206,7 @@ impl Session {
             self.quota.shared_subscriptions.update(|count| count - 1);
             self.leave_group(serial, filter, context);
         } else {
-            context.filters.remove(filter, self.serial);
+            context.filters.remove(filter, self);
             context.routes.remove(RouteKey::of_filter(filter));
         }
     }
@@ -217,7 +219,16 @@ impl Session {
         }
     }
 
-    pub(super) fn remove_forbidden_subscriptions(&mut self, context: &mut Context) {
+    /// Applies changed rules.
+    pub(super) fn review_subscriptions(&mut self, former: &Grants, context: &mut Context) {
+        let key = &self.record.key;
+        for subscription in self.subscriptions.iter().filter(|it| !name::is_shared(&it.filter)) {
+            let filter = &subscription.filter;
+            if former.is_wide(key, filter) || self.grants.is_wide(key, filter) {
+                context.filters.remove(filter, self);
+                context.filters.insert(filter, self, Subscriber::new(subscription));
+            }
+        }
         let filters = self.subscriptions.by_filter.keys();
         context.changes.cost += RECEIVER_COST * filters.len();
         for filter in Vec::from_iter(

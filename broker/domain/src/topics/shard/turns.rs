@@ -1,0 +1,60 @@
+//! A queue in which the owners take turns, so that one with much work does not hold up the others.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use crate::topics::Lane;
+
+pub(super) struct Turns<T> {
+    /// None of these is empty.
+    queues: BTreeMap<Lane, VecDeque<T>>,
+    current: Lane,
+    has_turn_ended: bool,
+}
+
+impl<T> Default for Turns<T> {
+    fn default() -> Self {
+        Self { queues: BTreeMap::new(), current: Lane::default(), has_turn_ended: false }
+    }
+}
+
+impl<T> Turns<T> {
+    pub(super) fn is_empty(&self) -> bool {
+        self.queues.is_empty()
+    }
+
+    pub(super) fn push(&mut self, lane: Lane, item: T) {
+        self.queues.entry(lane).or_default().push_back(item);
+    }
+
+    /// Makes this the next item.
+    pub(super) fn push_front(&mut self, lane: Lane, item: T) {
+        self.queues.entry(lane).or_default().push_front(item);
+        (self.current, self.has_turn_ended) = (lane, false);
+    }
+
+    /// Takes from the same lane until it is empty or its turn has ended.
+    pub(super) fn pop(&mut self) -> Option<T> {
+        let start = if std::mem::take(&mut self.has_turn_ended) {
+            Excluded(self.current)
+        } else {
+            Included(self.current)
+        };
+        self.current = *self.queues.range((start, Unbounded)).chain(&self.queues).next()?.0;
+        let queue = self.queues.get_mut(&self.current)?;
+        let item = queue.pop_front();
+        if queue.is_empty() {
+            self.queues.remove(&self.current);
+        }
+        item
+    }
+
+    pub(super) fn end_turn(&mut self) {
+        self.end_turn_of(self.current);
+    }
+
+    /// Continues with the lane after this one.
+    pub(super) fn end_turn_of(&mut self, lane: Lane) {
+        (self.current, self.has_turn_ended) = (lane, true);
+    }
+}
