@@ -1,4 +1,4 @@
-"""`scripts/costs instructions`: counts what reading, twins, cloud-to-device messages and direct methods cost a whole hub.
+"""`scripts/costs instructions`: counts what telemetry, reading, twins, cloud-to-device messages and direct methods cost a whole hub.
 
 Unlike `scripts/instructions`, it includes sockets and storage, and can compare programs of different commits.
 """
@@ -28,6 +28,16 @@ TELEMETRY = {"scenario": "telemetry", "protocol": "mqtt-tcp"}
 CONSUMERS = {"scenario": "consumers"}
 # Slow enough for a hub under valgrind.
 RATE = 200
+# For each kind: its load, and the number of its operations.
+LOADS = {
+    name: ({"scenario": name, "devices": DEVICES, "window": 1, "rate": RATE}, count)
+    for name, count in OPERATIONS.items()
+} | {
+    # One device makes the batches alike in all runs.
+    "telemetry": (TELEMETRY | {"devices": 1, "window": 1}, 3000),
+    "telemetry-batches": (TELEMETRY | {"devices": 1, "window": 100}, 100_000),
+}
+KINDS = [*LOADS, "events"]
 BACKLOG_EVENTS = 60_000
 READ_SECONDS = 15
 IDLE_SECONDS = 5
@@ -83,7 +93,7 @@ class CountedHub(Hub):
         return total - self.idle_per_second * (ended - started), results[-1]["succeeded"]
 
 
-def count_all(hub: CountedHub) -> dict[str, float]:
+def count_all(hub: CountedHub, kinds: list[str]) -> dict[str, float]:
     """Returns the instructions for one operation of each kind."""
     hub.measure_idle()
     counts = {}
@@ -93,16 +103,18 @@ def count_all(hub: CountedHub) -> dict[str, float]:
         print(f"runs for {kind}:", *(f"{run:,.0f}" for run in runs), file=sys.stderr)
         counts[kind] = statistics.median(runs)
 
-    for scenario, operations in OPERATIONS.items():
-        load = {"scenario": scenario, "devices": DEVICES, "window": 1, "rate": RATE}
-        # This run creates the devices and their actors.
-        hub.count(load | {"count": DEVICES})
-        repeat(scenario, partial(count_operation, hub, load, operations))
-    hub.count(TELEMETRY | {"count": BACKLOG_EVENTS})
-    time.sleep(IDLE_SECONDS)
-    total, events = hub.count(CONSUMERS, seconds=READ_SECONDS)
-    counts["event of a backlog"] = total / events
-    repeat("event of the tail", partial(count_tail, hub))
+    # First, because the backlog must have no other telemetry.
+    if "events" in kinds:
+        hub.count(TELEMETRY | {"count": BACKLOG_EVENTS})
+        time.sleep(IDLE_SECONDS)
+        total, events = hub.count(CONSUMERS, seconds=READ_SECONDS)
+        counts["event of a backlog"] = total / events
+        repeat("event of the tail", partial(count_tail, hub))
+    for kind, (load, operations) in LOADS.items():
+        if kind in kinds:
+            # This run creates the devices and their actors.
+            hub.count(load | {"count": DEVICES})
+            repeat(kind, partial(count_operation, hub, load, operations))
     return counts
 
 
@@ -120,16 +132,16 @@ def count_tail(hub: CountedHub) -> float:
     return (total - without) / events
 
 
-def compare_instructions(_options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
+def compare_instructions(options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
     if not shutil.which("valgrind"):
         sys.exit("valgrind not found; run: sudo apt-get install valgrind")
     counts = []
     for name, command in hubs.items():
         show(f"counting the instructions of {name}")
         with start(partial(CountedHub, command=command), 1) as hub:
-            counts.append(count_all(hub))
+            counts.append(count_all(hub, options.kinds))
     first = counts[0]
-    lines = [[kind, *(f"{it[kind]:,.0f} = {it[kind] / first[kind]:.0%}" for it in counts)] for kind in first]
+    lines = [[kind, *(f"{it[kind]:,.0f} = {it[kind] / first[kind]:.1%}" for it in counts)] for kind in first]
     print_markdown(["instructions", *hubs], lines)
     if higher := [kind for kind in first if any(it[kind] > RATIO_MAX * first[kind] for it in counts)]:
         sys.exit(f"more than {RATIO_MAX:.0%} of the first hub: {', '.join(higher)}")

@@ -25,6 +25,7 @@ GENERATOR_PART_MAX = 0.9
 # An account may use half of all connections, whose default depends on the limit of open files.
 HUB_FLAG = "--limits-connections=30000"
 # Nagle's algorithm stays on, because `set_tcp_nodelay` costs mosquitto CPU time.
+# With a limit of messages in flight, mosquitto 2.0.11 can stop delivering to the subscriber of 1,000 publishers.
 # `user root` only prevents a change to a user who does not exist in the namespace.
 MOSQUITTO_SETTINGS = """\
 user root
@@ -32,7 +33,7 @@ allow_anonymous true
 persistence false
 connection_messages false
 max_queued_messages 100000
-max_inflight_messages 1000
+max_inflight_messages 0
 """
 LEGEND = """
 Medians of {runs} run(s) at saturation: one node, MQTT 3.1.1 over plain TCP, {sessions} sessions, {size} bytes.
