@@ -71,6 +71,8 @@ def test_rollout_removes_its_properties_and_a_deployment_keeps_them(hub, owner):
     owner.click("Delete…")
     owner.sees("This removes firmware, setpoint from 3 devices. Earlier values do not return", "dialog")
     owner.check("delete-rollout")
+    # The page can refresh while its rollout is being deleted.
+    owner.expected_failures = {404}
     delete_by_name(owner, "cool")
     until_applied(hub, "cool", 0)
     assert count_desired(hub, devices, "firmware") == count_desired(hub, devices, "setpoint") == 0

@@ -13,6 +13,8 @@ def test_connection_is_closed_when_its_token_expires(new_hub):
     hub = new_hub("--mqtt-sas-grace-seconds", "0").start()
     agent = Agent(hub)
     try:
+        # The start of Node must not use up the life of the first token.
+        BY_NAME["node-mqtt"].open(hub.device("first"), agent).close()
         numbers = itertools.count()
         for name in ("node-mqtt", "node-mqtt-ws", "paho-mqtt", "paho-mqtt-ws"):
             device = hub.device(f"expiring-{next(numbers)}")
