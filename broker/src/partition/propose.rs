@@ -37,6 +37,11 @@ impl Partition {
         Self { handle: self.handle.clone(), term: Some(term.unwrap_or(0)) }
     }
 
+    /// The term of [`Self::in_term`], or 0.
+    pub(crate) fn term(&self) -> u64 {
+        self.term.unwrap_or(0)
+    }
+
     pub(super) fn sibling(&self, id: PartitionId) -> Self {
         Self::new(self.handle.sibling(id.group()))
     }

@@ -206,10 +206,11 @@ pub(crate) fn read_retained_usage(
     Ok(store.read(&keys::retained_usage(owner))?.unwrap_or_default())
 }
 
-/// Answers the first queries, at least one.
+/// Answers the first queries, at least one. This number of `readers` shares the size of one read, so that none waits long.
 pub(crate) fn find_retained(
     store: &dyn StateStore,
     queries: &[RetainedQuery],
+    readers: usize,
 ) -> Result<Vec<RetainedPage>, StorageError> {
     let (mut pages, mut bytes, began) = (Vec::new(), 0, Instant::now());
     for query in queries {
@@ -221,7 +222,8 @@ pub(crate) fn find_retained(
                     .ok_or_else(|| damage_error("retained message", "invalid key"))?;
                 let is_match = name::matches(&query.filter, topic);
                 page.messages.extend(is_match.then(|| decode(value)).transpose()?);
-                bytes += (ROW_BYTES + value.len()) / if is_match { 1 } else { SKIPPED_PART };
+                bytes +=
+                    readers * (ROW_BYTES + value.len()) / if is_match { 1 } else { SKIPPED_PART };
                 page.next = (bytes >= READ_BYTES || page.messages.len() >= query.messages_max)
                     .then(|| topic.to_owned());
                 Ok(if page.next.is_none() {

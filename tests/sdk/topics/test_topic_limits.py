@@ -5,6 +5,7 @@ import pytest
 from free_topics import allow, call
 from raw_mqtt5 import NO_LOCAL, PUBCOMP, PUBLISH
 from topic_site import PERSISTENT, Site, both_versions, numbers_of
+from transfers import cli
 from waiting import until
 
 # Some limits apply to each partition.
@@ -124,6 +125,20 @@ def test_the_rate_limit_of_devices_delays_their_messages(hub, site, device):
     early = account.read_until()
     site.configure("limits", device_messages_per_minute=0)
     assert len(early) < 9 and numbers_of(early + account.read_until()) == list(range(9))
+
+
+def test_the_waiting_messages_of_a_disabled_device_are_not_published(hub, site, device):
+    allow(hub, "devices", "#")
+    site.configure("limits", device_messages_per_minute=2)
+    client, account = site.connect_device(device), site.connect().subscribe("a")
+    client.publish_all([("a", number) for number in range(50)], qos=0)
+    device.until_logged("rate_limited", None)
+    cli(hub, "device", "disable", device.id, "--yes")
+    client.until_closed()
+    site.configure("limits", device_messages_per_minute=0)
+    until(lambda: device.id not in site.sessions(), "the end of its session")
+    account.publish("a", "end")
+    assert len(account.read_until()) < 50
 
 
 def test_wills_do_not_evade_the_rate_limit_of_a_device(hub, site, device):

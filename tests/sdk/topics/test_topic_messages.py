@@ -43,6 +43,9 @@ def test_paho_exchanges_messages_between_tls_and_websocket(hub, site, version):
                 sender.publish("home/lamp", bytes(range(256)), qos)
                 got = receiver.next()
                 assert (got.topic, got.payload, got.qos) == ("home/lamp", bytes(range(256)), qos)
+            large = bytes(range(256)) * 1000
+            sender.publish("home/camera", large)
+            assert receiver.next().payload == large
             receiver.unsubscribe("home/+")
 
 

@@ -1,7 +1,10 @@
 """Accounts, rules, sessions and messages of free topics survive a kill, a stop and a restore."""
 
+import itertools
+
 import pytest
 
+from free_topics import call
 from raw_mqtt5 import PUBREC
 from topic_site import PERSISTENT, Site, numbers_of
 from transfers import cli
@@ -62,3 +65,36 @@ def test_clients_continue_after_a_stop_and_after_a_restore(new_hub, tmp_path):
     cli(restored, "backup", "restore", f"{tmp_path}/backups")
     restored.start()
     check(site)
+
+
+@pytest.mark.one_node("it restores the backup into a single node")
+def test_the_backlog_of_an_account_delays_no_backup_and_no_new_partition(new_hub, tmp_path):
+    hub = new_hub("--hub-partitions", "1").start()
+    slow, other, count = Site(hub), Site(hub), 4000
+    # Each message then matches 76,800 subscriptions.
+    filters = ["/".join(["a", *levels]) for levels in itertools.product("x+", repeat=8)]
+    ballast = Site(hub)
+    for number in range(300):
+        ballast.connect(f"ballast-{number}", **PERSISTENT).subscribe(*filters, qos=0, identifiers=[1]).disconnect()
+    slow.connect("reader", **PERSISTENT).subscribe("a/#").disconnect()
+    slow.connect().publish_all([(filters[0], number) for number in range(count)])
+
+    cli(hub, "backup", "create", f"{tmp_path}/backups/")
+    cli(hub, "partition", "double", "--force")
+    reader = other.connect().subscribe("b")
+    for _ in range(8):
+        other.connect().publish("b")
+        assert reader.next().topic == "b"
+
+    def read_backlog():
+        call(hub, "DELETE", f"/accounts/{ballast.name}")
+        client = slow.connect("reader", **PERSISTENT)
+        assert numbers_of(client.next() for _ in range(count)) == list(range(count))
+
+    assert call(hub, "GET", "/topics")["undistributedMessages"] > 8
+    read_backlog()
+    hub.kill()
+    restored = new_hub()
+    cli(restored, "backup", "restore", f"{tmp_path}/backups")
+    restored.start()
+    read_backlog()

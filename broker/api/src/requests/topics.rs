@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::topics::{
-    Account, ChannelId, ConnectionId, Forward, Input, Output, Retained, RetainedPage,
+    Account, ChannelId, ConnectionId, Forward, Input, Lane, Output, Retained, RetainedPage,
     RetainedQuery, RouteChange, RuleList, Serial, SessionKey, SessionView, ShardFigures,
     TopicMessage, WatchPage,
 };
@@ -78,8 +78,10 @@ request! {
     /// Returns when the effects of the envelopes are durable. The reply lists those that must be sent again.
     303 ForwardEnvelopes { 1 forward: Forward } -> Vec<Serial>, Repeatable at |request| Place::Partition(request.forward.destination);
 
-    /// Returns when all messages that a partition has acknowledged are in the partitions of their subscribers.
-    304 FlushOutbox { 1 partition: PartitionId } -> (), Read at |request| Place::Partition(request.partition);
+    /// Returns when the envelopes of a partition up to `last`, or else all current ones, are in the partitions of their receivers.
+    /// After some seconds, it returns without those of the slow lanes. The reply has the `last` for another attempt, and these lanes.
+    304 FlushOutbox { 1 partition: PartitionId, 2 last: Option<Serial> } -> (Serial, Vec<Lane>),
+        Read at |request| Place::Partition(request.partition);
 
     /// Returns when no node matches a message without the change.
     305 ChangeRoutes { 1 change: RouteChange } -> (), Change at |_| Place::Hub;
@@ -123,4 +125,8 @@ request! {
 
     /// Deletes an account with its rules and sessions. Its retained messages stay.
     318 DeleteAccount { 1 name: String } -> (), Change at |_| Place::Hub;
+
+    /// Keeps the envelopes of these lanes in the outbox for a limited time. Replaces the lanes with the same `id`, and returns whether
+    /// those were paused until now.
+    319 PauseLanes { 1 partition: PartitionId, 2 id: u64, 3 lanes: Vec<Lane> } -> bool, Read at |request| Place::Partition(request.partition);
 }

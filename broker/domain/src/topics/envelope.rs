@@ -47,6 +47,12 @@ pub enum EnvelopeContent {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Lane(pub u32);
 
+impl Lane {
+    pub(super) fn of(owner: &str) -> Self {
+        Self(KeyHash::of(owner).high_bits())
+    }
+}
+
 impl EnvelopeContent {
     /// Bytes for limits.
     pub fn size(&self) -> usize {

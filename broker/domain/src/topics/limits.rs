@@ -9,7 +9,7 @@ pub const ACCOUNT_NAME_BYTES_MAX: usize = 100;
 /// Every node has all accounts in memory.
 pub const ACCOUNTS_MAX: usize = 10_000;
 pub const ACCOUNT_GROUPS_MAX: usize = 16;
-/// Topics in the rules with the same `who`. Each PUBLISH is compared with them.
+/// Topics in the rules with the same `who`.
 pub const TEMPLATES_MAX: usize = 1000;
 /// Subscriptions of a device. Accounts have a setting.
 pub const DEVICE_SUBSCRIPTIONS_MAX: usize = 100;

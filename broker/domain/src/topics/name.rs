@@ -96,19 +96,19 @@ pub fn literal_prefix(filter: &str) -> &str {
     filter.find(['+', '#']).map_or(filter, |at| filter[..at].strip_suffix('/').unwrap_or_default())
 }
 
-pub fn matches(filter: &str, topic: &str) -> bool {
-    covers(filter, topic, |wanted, level| wanted == level)
+/// Returns the first level, and the others.
+pub(super) fn split_level(name: &str) -> (&str, Option<&str>) {
+    name.split_once('/').map_or((name, None), |(level, rest)| (level, Some(rest)))
 }
 
-/// Whether `outer` matches all topics that `inner` matches. `is_same` compares two levels without wildcards.
-pub(super) fn covers(outer: &str, inner: &str, is_same: impl Fn(&str, &str) -> bool) -> bool {
-    let mut levels = inner.split('/');
-    for wanted in outer.split('/') {
+/// `topic` can also be a filter, of which all topics must then match.
+pub fn matches(filter: &str, topic: &str) -> bool {
+    let mut levels = topic.split('/');
+    for wanted in filter.split('/') {
         match (wanted, levels.next()) {
             ("#", _) => return true,
-            (_, None | Some("#")) => return false,
-            ("+", _) => {}
-            (_, Some(level)) if level != "+" && is_same(wanted, level) => {}
+            (_, Some("#")) => return false,
+            (_, Some(level)) if wanted == "+" || wanted == level => {}
             _ => return false,
         }
     }

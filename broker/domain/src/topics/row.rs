@@ -79,7 +79,7 @@ pub struct SessionRecord {
     pub credential: KeyHash,
     /// For a group: the owner of its first member, with whose other groups it shares its quota.
     pub founder: String,
-    /// The last connections that were taken over. Their nodes may not know it, and repeat the CONNECT with its will.
+    /// The last connections that were taken over or lost. A repeated connect must not revive them.
     pub replaced: Vec<ConnectionId>,
 }
 

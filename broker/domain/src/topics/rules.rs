@@ -67,19 +67,70 @@ impl Rule {
         }
         Ok(())
     }
+}
 
-    /// `name` is a valid topic or filter. A value with `/`, `+` or `#` equals none of its levels, so it cannot widen the rule.
-    fn allows(&self, key: &SessionKey, action: TopicAction, name: &str) -> bool {
-        self.allow.contains(&action)
-            && self.topics.iter().any(|template| {
-                name::covers(template, name, |wanted, level| resolve(wanted, key) == Some(level))
-            })
+/// The rules with the same `who`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct RuleSet {
+    rules: Vec<Rule>,
+    templates: TemplateTree,
+}
+
+/// Has a node for each level of the topics in rules, so that many rules do not make a check slow.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct TemplateTree {
+    /// Sorted.
+    children: Vec<(Box<str>, Self)>,
+    /// For each action, the index of the first rule with a topic that ends here.
+    first: [Option<usize>; 2],
+}
+
+impl TemplateTree {
+    fn insert(&mut self, template: &str, actions: &[TopicAction], rule: usize) {
+        let node = template.split('/').fold(self, |node, level| {
+            let at = node.search(level).unwrap_or_else(|at| {
+                node.children.insert(at, (level.into(), Self::default()));
+                at
+            });
+            &mut node.children[at].1
+        });
+        for action in actions {
+            node.first[*action as usize].get_or_insert(rule);
+        }
+    }
+
+    fn search(&self, level: &str) -> Result<usize, usize> {
+        self.children.binary_search_by_key(&level, |(level, _)| level)
+    }
+
+    /// The first rule that covers the remaining levels of a valid topic or filter. `has_value` takes a variable and a level.
+    /// A value with `/`, `+` or `#` equals no level that it gets, so it cannot widen a rule.
+    fn find(
+        &self,
+        action: TopicAction,
+        name: Option<&str>,
+        has_value: &dyn Fn(&str, &str) -> bool,
+    ) -> Option<usize> {
+        let child = |level: &str| self.search(level).ok().map(|at| &self.children[at].1);
+        let for_all = child("#").and_then(|all| all.first[action as usize]);
+        let for_name = match name.map(name::split_level) {
+            None => self.first[action as usize],
+            Some(("#", _)) => None,
+            Some(("+", rest)) => child("+").and_then(|any| any.find(action, rest, has_value)),
+            Some((level, rest)) => VARIABLES
+                .into_iter()
+                .filter(|variable| has_value(variable, level))
+                .chain(["+"])
+                .chain((!level.starts_with('{')).then_some(level))
+                .filter_map(|wanted| child(wanted)?.find(action, rest, has_value))
+                .min(),
+        };
+        for_all.into_iter().chain(for_name).min()
     }
 }
 
-fn resolve<'a>(level: &'a str, key: &'a SessionKey) -> Option<&'a str> {
-    match (level, &key.owner) {
-        _ if !level.starts_with('{') => Some(level),
+fn resolve<'a>(variable: &str, key: &'a SessionKey) -> Option<&'a str> {
+    match (variable, &key.owner) {
         ("{clientId}", _) => Some(&key.client_id),
         ("{deviceId}", Owner::Device(identity)) => Some(identity.device.as_str()),
         ("{moduleId}", Owner::Device(identity)) => identity.module_name(),
@@ -117,14 +168,18 @@ impl RuleList {
 #[derive(Debug, Default)]
 pub struct AccessList {
     accounts: BTreeMap<String, Account>,
-    rules: BTreeMap<String, Arc<Vec<Rule>>>,
+    rules: BTreeMap<String, Arc<RuleSet>>,
 }
 
 impl AccessList {
     pub fn new(accounts: Vec<Account>, list: RuleList) -> Self {
-        let mut rules = BTreeMap::<_, Arc<Vec<_>>>::new();
+        let mut rules = BTreeMap::<_, Arc<RuleSet>>::new();
         for rule in list.rules {
-            Arc::make_mut(rules.entry(rule.who.clone()).or_default()).push(rule);
+            let set = Arc::make_mut(rules.entry(rule.who.clone()).or_default());
+            for template in &rule.topics {
+                set.templates.insert(template, &rule.allow, set.rules.len());
+            }
+            set.rules.push(rule);
         }
         Self {
             accounts: accounts.into_iter().map(|account| (account.name.clone(), account)).collect(),
@@ -167,7 +222,7 @@ impl AccessList {
 /// The rules of one owner.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Grants {
-    rules: Vec<Arc<Vec<Rule>>>,
+    rules: Vec<Arc<RuleSet>>,
     has_wide_filters: bool,
 }
 
@@ -177,12 +232,25 @@ impl Grants {
     }
 
     pub fn rules(&self) -> impl Iterator<Item = &Rule> {
-        self.rules.iter().flat_map(|rules| rules.iter())
+        self.rules.iter().flat_map(|set| &set.rules)
     }
 
     /// The first rule that allows a valid topic, or all topics of a valid filter.
     pub fn find(&self, key: &SessionKey, action: TopicAction, name: &str) -> Option<&Rule> {
-        self.rules().find(|rule| rule.allows(key, action, name::strip_share(name)))
+        self.find_with(action, name::strip_share(name), &|variable, level| {
+            resolve(variable, key) == Some(level)
+        })
+    }
+
+    fn find_with(
+        &self,
+        action: TopicAction,
+        name: &str,
+        has_value: &dyn Fn(&str, &str) -> bool,
+    ) -> Option<&Rule> {
+        self.rules
+            .iter()
+            .find_map(|set| set.rules.get(set.templates.find(action, Some(name), has_value)?))
     }
 
     pub fn allows(&self, key: &SessionKey, action: TopicAction, name: &str) -> bool {
@@ -202,12 +270,10 @@ impl Grants {
 
     /// Whether the owner of this session may subscribe to a topic with some client id.
     pub(super) fn allows_any_client(&self, key: &SessionKey, topic: &str) -> bool {
-        let rules = self.rules().filter(|rule| rule.allow.contains(&TopicAction::Subscribe));
-        rules.flat_map(|rule| &rule.topics).any(|template| {
-            name::covers(template, topic, |wanted, level| {
-                wanted == "{clientId}" || resolve(wanted, key) == Some(level)
-            })
-        })
+        let has_value = |variable: &str, level: &str| {
+            variable == "{clientId}" || resolve(variable, key) == Some(level)
+        };
+        self.find_with(TopicAction::Subscribe, topic, &has_value).is_some()
     }
 
     /// Whether a session may get a message that matches one of its subscriptions.

@@ -298,6 +298,7 @@ fn the_forwards_of_all_partitions_share_the_budget_of_an_account() {
         hub.shard.accept(Forward {
             source,
             destination: PartitionId::Device(0),
+            term: 1,
             splits: 0,
             envelopes: envelopes.collect(),
             held: Vec::new(),

@@ -1,6 +1,7 @@
 //! Tests of free topics through the public interface of [`ironhub_domain::topics`].
 
 mod disk;
+mod fairness;
 mod limits;
 mod names;
 mod passwords;

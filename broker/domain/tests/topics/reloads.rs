@@ -38,7 +38,7 @@ fn an_envelope_is_not_forwarded_again_without_the_later_ones() {
     routes.apply(&RouteChange { partition, added, is_complete: true, ..RouteChange::default() });
     let (last, _) = outbox.begin_preparing().unwrap();
     outbox.end_preparing(last);
-    outbox.begin_forwards(&routes, &PartitionLayout::new(1));
+    outbox.begin_forwards(&routes, &PartitionLayout::new(1), 1);
     hub.add_subscriber(login("a", "1"), "t");
     hub.is_cut_off = false;
     hub.reload();
@@ -69,7 +69,7 @@ fn after_a_split_a_suback_waits_for_the_join_in_the_outbox_of_the_parent() {
     hub.reload();
     let client = hub.connect(login("a", "1"));
     assert!(hub.execute(client, subscribe(filter, Qos::AtLeastOnce)).is_none());
-    hub.shard.note_parent_flushed();
+    hub.shard.note_parent_flushed(Vec::new());
     hub.wait(1);
     assert!(hub.connections[client].has_completions());
 }
@@ -91,5 +91,66 @@ fn a_repeated_connect_does_not_revive_a_connection_that_was_taken_over() {
         hub.disconnect(old);
         assert_eq!(hub.connections[new].end_reason(), None);
         assert_eq!(hub.receive(0), [7]);
+    }
+}
+
+#[test]
+fn a_retained_message_follows_its_predecessor_to_a_partition_that_has_lost_its_route() {
+    let (mut hub, mut routes, layout) =
+        (SingleShard::new(), RouteTable::default(), PartitionLayout::new(1));
+    let partition = PartitionId::Device(0);
+    hub.is_cut_off = true;
+    for number in 0..2 {
+        hub.execute(0, publish(TopicMessage { retain: true, ..message("t", number, 0) }.into(), 0));
+    }
+    let outbox = hub.shard.outbox();
+    for (serial, _) in outbox.begin_preparing().unwrap().1 {
+        outbox.end_preparing(serial);
+        outbox.begin_forwards(&routes, &layout, 1);
+        // Until this change, the partition gets all messages.
+        routes.apply(&RouteChange {
+            partition,
+            revision: 0,
+            added: Vec::new(),
+            removed: Vec::new(),
+            is_complete: true,
+        });
+    }
+    outbox.end_forward(partition, outbox.round(), None);
+    assert_eq!(outbox.begin_forwards(&routes, &layout, 1)[0].envelopes.len(), 2);
+}
+
+#[test]
+fn a_repeated_connect_does_not_revive_a_connection_that_was_lost() {
+    let mut hub = SingleShard::new();
+    let client = hub.connect(login("a", "1"));
+    hub.reload();
+    hub.connections[client] = ConnectionState::new(login("a", "1"));
+    hub.wait(1);
+    assert!(hub.connections[client].has_ended());
+}
+
+#[test]
+fn a_late_forward_of_a_former_leader_makes_no_envelope_get_skipped() {
+    let mut hub = SingleShard::new();
+    hub.subscribe(0, "t");
+    let [destination, source] = [0, 1].map(PartitionId::Device);
+    for (term, number, postponed) in [(2, 1, 0), (1, 3, 1), (2, 2, 0)] {
+        let content = EnvelopeContent::Published {
+            message: message("t", number, 0).into(),
+            owner: String::new(),
+        };
+        let envelopes =
+            vec![Envelope { serial: Serial(number as u64), to: None, lane: Lane(1), content }];
+        hub.shard.accept(Forward {
+            source,
+            term,
+            destination,
+            splits: 0,
+            envelopes,
+            held: Vec::new(),
+        });
+        let commit = hub.shard.work(hub.conditions.clone()).unwrap();
+        assert_eq!((commit.forwards[0].len(), commit.outputs.len()), (postponed, 1 - postponed));
     }
 }

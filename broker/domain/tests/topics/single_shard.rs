@@ -127,9 +127,10 @@ impl SingleShard {
         {
             shard.outbox().end_preparing(last);
         }
-        for forward in shard.outbox().begin_forwards(&self.routes, &PartitionLayout::new(1)) {
+        for forward in shard.outbox().begin_forwards(&self.routes, &PartitionLayout::new(1), 1) {
             shard.accept(forward);
-            shard.outbox().end_forward(PARTITION, 1, Some(Vec::new()));
+            let round = shard.outbox().round();
+            shard.outbox().end_forward(PARTITION, round, Some(Vec::new()));
         }
         let commit = shard.work(self.conditions.clone()).expect("all bodies are stored");
         assert!(commit.forwards.iter().all(Vec::is_empty), "a publisher is delayed");

@@ -394,8 +394,8 @@ async fn log_in(
     );
     let expires = device.info().token_expires;
     let settings = context.router.live_settings().load();
-    let has_rules =
-        !context.router.topic_access().grants(&Owner::Device(identity.clone())).is_empty();
+    let has_rules = context.router.topic_access().has_rules()
+        && !context.router.topic_access().grants(&Owner::Device(identity.clone())).is_empty();
     let terms = Terms::new(connect, if has_rules { Reach::Both } else { Reach::Hub }, &settings);
     terms.check_connack(connect, connect.client_id)?;
     if !has_rules

@@ -27,6 +27,7 @@ use super::topics::{FreeTopics, PendingSubscription};
 use super::write_buffer::WriteBuffer;
 use super::{d2c_message, reports, topic_message};
 use crate::frontends::session::footprint;
+use crate::net::turns;
 use crate::router::request::D2cReply;
 
 /// Maximum number of topic filters in a SUBSCRIBE or UNSUBSCRIBE. SDKs send up to five.
@@ -34,10 +35,8 @@ pub(super) const FILTERS_MAX: usize = 64;
 
 /// The same for a client that may use free topics. Home Assistant sends up to 500.
 const FREE_FILTERS_MAX: usize = 1024;
-/// The work for one batch that the size of its packets does not show. An alias counts with the bytes of its topic.
-const HIDDEN_COST_MAX: usize = 256 << 10;
-/// For the check of the limits of a retained message, which reads from the store.
-const RETAINED_COST: usize = 2048;
+/// The topics that the aliases in one batch may stand for. The size of their packets does not show this memory.
+const ALIAS_BYTES_MAX: usize = 256 << 10;
 /// Maximum capacity that is reserved for messages in advance.
 const RESERVED_MAX: usize = 127;
 
@@ -54,7 +53,7 @@ pub(super) struct Batch {
     pub(super) bytes: usize,
     /// The last of `requests` waits for operations on free topics.
     ends_with_topics: bool,
-    hidden_cost: usize,
+    alias_bytes: usize,
 }
 
 impl Batch {
@@ -96,13 +95,13 @@ enum Published {
 }
 
 impl Packets<'_> {
-    /// Processes the complete packets of `input`, until the batch is full for the rate limit.
+    /// Processes the complete packets of `input`, until the batch is full or the turn is over.
     /// After an error, the batch contains the messages before it.
     pub(super) fn take(&mut self, input: &mut Bytes) -> Result<(), Cause> {
         let limit =
             self.device.as_ref().map(|device| device.session.rate_limit()).unwrap_or_default();
         while !limit.ends_batch(self.batch.messages.len(), self.batch.bytes)
-            && self.batch.hidden_cost < HIDDEN_COST_MAX
+            && self.batch.alias_bytes < ALIAS_BYTES_MAX
             && let Some(frame) = next_frame(input, self.terms.packet_bytes_max as usize)?
         {
             if frame.kind == PacketType::Publish
@@ -114,7 +113,12 @@ impl Packets<'_> {
                 let similar = input.len() / (frame.body.len() + 2);
                 self.batch.messages.reserve(1 + similar.min(RESERVED_MAX));
             }
+            let messages = self.batch.messages.len();
             self.packet(decode(&frame, self.version())?)?;
+            // Telemetry is cheap. Other packets can cause much work with a few bytes.
+            if self.batch.messages.len() == messages && !input.is_empty() && turns::is_over() {
+                break;
+            }
         }
         Ok(())
     }
@@ -144,7 +148,7 @@ impl Packets<'_> {
                     && let Some(alias) = publish.properties.number(Property::TopicAlias)
                 {
                     topic = self.aliases.resolve(alias, publish.topic)?;
-                    self.batch.hidden_cost += topic.len();
+                    self.batch.alias_bytes += topic.len();
                     publish.topic = &topic;
                 }
                 self.take_publish(publish)
@@ -210,7 +214,6 @@ impl Packets<'_> {
             self.topics.open_for(device, *self.terms, TopicAction::Publish, publish.topic);
         }
         if let Some(topics) = &mut self.topics.open {
-            self.batch.hidden_cost += usize::from(publish.retain) * RETAINED_COST;
             return topics.publish(publish).map(Published::Free);
         }
         Err(match (self.has_rules(), name::check_topic(publish.topic), publish.delivery) {

@@ -435,10 +435,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             None => self.deadlines.due(self.reading, self.write_buffer.stalled_since()),
         };
         let retry_at = self.busy.as_ref().map(|busy| busy.backoff.retry_at());
-        [retry_at, self.device.as_ref().and_then(|device| device.downlink.due())]
-            .into_iter()
-            .flatten()
-            .fold(due, Instant::min)
+        [
+            retry_at,
+            self.write_buffer.recount_at(),
+            self.device.as_ref().and_then(|device| device.downlink.due()),
+        ]
+        .into_iter()
+        .flatten()
+        .fold(due, Instant::min)
     }
 
     /// Returns an error if a deadline has passed, and sets the timer to the next one.
@@ -480,14 +484,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
         let Self { mut stream, mut write_buffer, device, topics, terms, discards_will, .. } = *self;
         let end = async move {
             if let Some(topics) = topics.open {
-                let discards_will =
-                    discards_will || matches!(cause, Cause::Owner(reason) if reason.revokes());
+                let is_revoked = matches!(cause, Cause::Owner(reason) if reason.revokes());
                 let goodbye = Goodbye {
-                    discards_will,
+                    discards_will: discards_will || is_revoked,
                     expiry_seconds: Some(terms.expiry_seconds),
                     written_through: None,
                 };
-                let _ = timeout(CLOSE_TIME_MAX, topics.close(goodbye)).await;
+                topics.close(goodbye);
+                // Dropping it cancels the messages that still wait.
+                if !is_revoked {
+                    let _ = timeout(CLOSE_TIME_MAX, topics.wait_for_end()).await;
+                }
             }
             if let Some(DevicePart { session, will: Some(will), .. }) =
                 device.filter(|_| !discards_will && cause.publishes_will())

@@ -7,7 +7,7 @@ use ironhub_domain::topics::{
     DropReason, Qos, RetainHandling, Stage, TopicDelivery, TopicMessage, TopicSubscription,
 };
 use ironhub_wire::mqtt::encode::Outgoing;
-use ironhub_wire::mqtt::packet::{AckKind, Delivery, FilterOptions, PacketId, QoS};
+use ironhub_wire::mqtt::packet::{AckKind, Delivery, FilterOptions, PacketId, QoS, Version};
 use ironhub_wire::mqtt::properties::{Properties, Property, Value};
 
 use super::errors::{Cause, shorten};
@@ -128,7 +128,6 @@ impl DeliveryWriter {
         if let Some(index) = alias {
             Property::TopicAlias.write(Value::Number(index as u32 + 1), &mut properties);
         }
-        properties.extend_from_slice(&message.properties);
         let publish = Outgoing {
             topic: if known.is_some() { "" } else { &message.topic },
             delivery,
@@ -137,7 +136,14 @@ impl DeliveryWriter {
             properties: &properties,
             payload: &message.payload,
         };
-        write_buffer.publish(publish).map_err(|_| DropReason::TooLarge)?;
+        let encoder = write_buffer.encoder();
+        encoder
+            .publish_start(write_buffer.end(), publish, message.properties.len())
+            .map_err(|_| DropReason::TooLarge)?;
+        if encoder.version == Version::V5 {
+            write_buffer.append_shared(message, |message| &message.properties);
+        }
+        write_buffer.append_shared(message, |message| &message.payload);
         if alias != known {
             self.aliases.push(message.topic.as_str().into());
         }

@@ -417,9 +417,12 @@ impl OpenTopics {
         }
     }
 
-    /// Returns when the shard has executed all operations and stored the end.
-    pub(super) async fn close(&self, goodbye: Goodbye) {
+    pub(super) fn close(&self, goodbye: Goodbye) {
         self.session.update(|state| state.close(goodbye));
+    }
+
+    /// Returns when the shard has executed all operations and stored the end.
+    pub(super) async fn wait_for_end(&self) {
         self.wait_for(|state| state.has_ended().then_some(())).await;
     }
 

@@ -2,10 +2,15 @@
 //! everything is written.
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use bytes::{Buf, Bytes};
+use ironhub_domain::topics::TopicMessage;
 use ironhub_wire::mqtt::encode::{Encoder, Outgoing, PublishTooLarge};
 use ironhub_wire::mqtt::packet::Ack;
 use tokio::io::AsyncWrite;
@@ -17,16 +22,41 @@ pub(super) const WAITING_BYTES_MAX: usize = 16 * 1024;
 /// Larger buffers are freed instead of reused.
 const LENT_BYTES_MAX: usize = 64 * 1024;
 
+const RECOUNT_EVERY: Duration = Duration::from_secs(1);
+
 thread_local! {
     static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+/// Selects the payload or the properties of a message.
+type Field = fn(&TopicMessage) -> &[u8];
+
+struct SharedField(Arc<TopicMessage>, Field);
+
+impl AsRef<[u8]> for SharedField {
+    fn as_ref(&self) -> &[u8] {
+        self.1(&self.0)
+    }
+}
+
+/// The output up to the end of a large message, of which thousands of subscribers must not each have a copy.
+#[derive(Default)]
+struct LargeOutput {
+    parts: VecDeque<Bytes>,
+    copied_bytes: usize,
+    /// These count in equal parts for those who hold the message.
+    shared_bytes: usize,
+    message: Weak<TopicMessage>,
 }
 
 /// The output that is not written yet.
 #[derive(Default)]
 pub(super) struct WriteBuffer {
     encoder: Encoder,
+    /// Precedes the buffer.
+    large: Option<Box<LargeOutput>>,
     buffer: Vec<u8>,
-    written: usize,
+    written: u32,
     unflushed: bool,
     /// Time of the last progress, while output is waiting.
     stalled_since: Option<Instant>,
@@ -52,9 +82,36 @@ impl WriteBuffer {
         self.encoder().publish(self.end(), publish)
     }
 
+    #[inline]
+    pub(super) fn append_shared(&mut self, message: &Arc<TopicMessage>, field: Field) {
+        if field(message).len() < WAITING_BYTES_MAX || self.closed {
+            return self.end().extend_from_slice(field(message));
+        }
+        let earlier = Bytes::copy_from_slice(self.unwritten());
+        self.give_back();
+        let large = self.large.get_or_insert_default();
+        large.copied_bytes += earlier.len();
+        large.shared_bytes += message.size();
+        large.message = Arc::downgrade(message);
+        large.parts.extend(Some(earlier).filter(|earlier| !earlier.is_empty()));
+        large.parts.push_back(Bytes::from_owner(SharedField(message.clone(), field)));
+    }
+
+    fn unwritten(&self) -> &[u8] {
+        &self.buffer[self.written as usize..]
+    }
+
     /// The memory of the output that waits.
     pub(super) fn bytes(&self) -> usize {
         self.buffer.len()
+            + self.large.as_ref().map_or(0, |large| {
+                large.copied_bytes + large.shared_bytes / large.message.strong_count().max(1)
+            })
+    }
+
+    /// When [`Self::bytes`] must be read again, because it grows when other subscribers have got a large message.
+    pub(super) fn recount_at(&self) -> Option<Instant> {
+        self.large.as_ref().map(|_| Instant::now() + RECOUNT_EVERY)
     }
 
     /// Returns the buffer, to append packets to it.
@@ -67,12 +124,12 @@ impl WriteBuffer {
 
     /// Whether the client must read data before the connection reads again.
     pub(super) fn is_full(&self) -> bool {
-        WAITING_BYTES_MAX <= self.buffer.len() - self.written
+        self.large.is_some() || WAITING_BYTES_MAX <= self.unwritten().len()
     }
 
     /// Whether the stream has sent all data.
     pub(super) fn is_flushed(&self) -> bool {
-        self.buffer.len() == self.written && !self.unflushed && !self.closed
+        self.large.is_none() && self.unwritten().is_empty() && !self.unflushed && !self.closed
     }
 
     pub(super) fn stalled_since(&self) -> Option<Instant> {
@@ -81,7 +138,7 @@ impl WriteBuffer {
 
     /// Discards all current and future output.
     pub(super) fn close(&mut self) {
-        self.closed = true;
+        (self.closed, self.large) = (true, None);
         self.give_back();
         (self.unflushed, self.stalled_since) = (false, None);
     }
@@ -100,11 +157,12 @@ impl WriteBuffer {
             return Poll::Ready(Ok(()));
         }
         let mut took = false;
-        while self.written < self.buffer.len() {
-            match Pin::new(&mut *stream).poll_write(cx, &self.buffer[self.written..]) {
+        while self.large.is_some() || !self.unwritten().is_empty() {
+            let next = self.large.as_ref().map_or(self.unwritten(), |large| &large.parts[0]);
+            match Pin::new(&mut *stream).poll_write(cx, next) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 Poll::Ready(Ok(count)) => {
-                    self.written += count;
+                    self.advance(count);
                     (took, self.unflushed) = (true, true);
                 }
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
@@ -123,10 +181,20 @@ impl WriteBuffer {
         Poll::Ready(Ok(()))
     }
 
+    fn advance(&mut self, count: usize) {
+        if let Some(large) = &mut self.large {
+            large.parts[0].advance(count);
+            large.parts.pop_front_if(|first| first.is_empty());
+            self.large.take_if(|large| large.parts.is_empty());
+        } else {
+            self.written += count as u32;
+        }
+    }
+
     fn pending(&mut self, took: bool) -> Poll<io::Result<()>> {
         // A slow client may never take everything, and its buffer must not grow meanwhile.
-        if self.written > self.buffer.len() / 2 {
-            self.buffer.drain(..std::mem::take(&mut self.written));
+        if self.written as usize > self.buffer.len() / 2 {
+            self.buffer.drain(..std::mem::take(&mut self.written) as usize);
         }
         if took || self.stalled_since.is_none() {
             self.stalled_since = Some(Instant::now());
@@ -171,6 +239,31 @@ mod tests {
         assert_eq!(received, sent);
         assert!(!write_buffer.unflushed && write_buffer.stalled_since().is_none());
         assert_eq!(write_buffer.buffer.capacity(), 0, "an idle connection has no buffer");
+    }
+
+    #[tokio::test]
+    async fn writes_a_large_message_in_its_place_without_a_copy() {
+        let (mut client, mut server) = tokio::io::duplex(1000);
+        let (properties, payload) = (vec![2; 20_000].into(), vec![3; 30_000].into());
+        let message = Arc::new(TopicMessage { properties, payload, ..TopicMessage::default() });
+        let mut write_buffer = WriteBuffer::default();
+        write_buffer.end().push(1);
+        write_buffer.append_shared(&message, |message| &message.properties);
+        write_buffer.append_shared(&message, |message| &message.payload);
+        write_buffer.end().push(4);
+        assert!(write_buffer.is_full() && write_buffer.buffer == [4]);
+        let others = vec![message.clone(); 100];
+        let shared = write_buffer.bytes();
+        drop(others);
+        assert!(shared < 1000 && write_buffer.bytes() > 30_000);
+        let mut received = vec![0; 50_002];
+        tokio::try_join!(
+            client.read_exact(&mut received),
+            poll_fn(|cx| write_buffer.poll_write(&mut server, cx))
+        )
+        .unwrap();
+        assert!(received == [&[1], &message.properties[..], &message.payload, &[4]].concat());
+        assert!(write_buffer.is_flushed() && Arc::strong_count(&message) == 1);
     }
 
     #[tokio::test]

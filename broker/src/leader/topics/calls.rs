@@ -11,7 +11,7 @@ use ironhub_api::requests::topics::{
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::RunningMs;
-use ironhub_domain::topics::{RetainedPage, RouteChange, Serial, TopicShard};
+use ironhub_domain::topics::{Lane, RetainedPage, RouteChange, Serial, TopicShard};
 use tokio::time::sleep;
 
 use crate::leader::dispatch::calls::{RETRY_PAUSE, confirm_lead};
@@ -20,11 +20,14 @@ use crate::partition::reader::hub_error;
 use crate::partition::{Partition, topics};
 
 enum Answer {
-    ParentFlushed,
+    ParentFlushed {
+        last: Serial,
+        slow_lanes: Vec<Lane>,
+    },
     Prepared(Serial),
     Forwarded {
         destination: PartitionId,
-        partitions: u32,
+        round: u32,
         postponed: Option<Vec<Serial>>,
     },
     /// The routes that the system partition has for this one.
@@ -61,9 +64,7 @@ impl Calls {
 
     /// Starts the calls for the outbox.
     pub(super) fn start_distribution(&mut self, shard: &mut TopicShard) {
-        if shard.awaited_parent().is_none()
-            && let Some((last, messages)) = shard.outbox().begin_preparing()
-        {
+        if let Some((last, messages)) = shard.outbox().begin_preparing() {
             self.start(async move |leader, partition| {
                 if !messages.is_empty() {
                     repeat(|| {
@@ -81,11 +82,11 @@ impl Calls {
         let state = &self.leader.state;
 
         let (routes, layout) = (state.topics.routes.table.read(), state.layout());
-        for forward in shard.outbox().begin_forwards(&routes, &layout) {
-            let (destination, partitions) = (forward.destination, layout.active);
+        for forward in shard.outbox().begin_forwards(&routes, &layout, self.partition.term()) {
+            let (destination, round) = (forward.destination, shard.outbox().round());
             self.start(async move |leader, _| {
                 let postponed = attempt(leader.call(ForwardEnvelopes { forward })).await;
-                Answer::Forwarded { destination, partitions, postponed }
+                Answer::Forwarded { destination, round, postponed }
             });
         }
     }
@@ -99,12 +100,7 @@ impl Calls {
     ) {
         if shard.is_used() && !std::mem::replace(&mut self.has_started, true) {
             self.start(read_routes);
-            if let Some(partition) = shard.awaited_parent() {
-                self.start(async move |leader, _| {
-                    repeat(|| leader.call(FlushOutbox { partition })).await;
-                    Answer::ParentFlushed
-                });
-            }
+            self.start_flush(shard, None);
         }
         if let Some(revision) = self.revision
             && let Some(change) = shard.routes().begin_change(now, is_durable)
@@ -127,16 +123,33 @@ impl Calls {
         }
     }
 
+    fn start_flush(&self, shard: &TopicShard, last: Option<Serial>) {
+        if let Some(partition) = shard.awaited_parent() {
+            self.start(async move |leader, _| {
+                let (last, slow_lanes) =
+                    repeat(|| leader.call(FlushOutbox { partition, last })).await;
+                Answer::ParentFlushed { last, slow_lanes }
+            });
+        }
+    }
+
     /// Waits for answers, and passes them to the shard. Cancel safe.
     pub(super) async fn next(&mut self, shard: &mut TopicShard) {
-        let Some(first) = self.running.next().await else { return pending().await };
-        let more = std::iter::from_fn(|| self.running.next().now_or_never().flatten());
-        for answer in std::iter::once(first).chain(more) {
+        let mut first = self.running.next().await;
+        if first.is_none() {
+            return pending().await;
+        }
+        while let Some(answer) =
+            first.take().or_else(|| self.running.next().now_or_never().flatten())
+        {
             match answer {
-                Answer::ParentFlushed => shard.note_parent_flushed(),
+                Answer::ParentFlushed { last, slow_lanes } => {
+                    shard.note_parent_flushed(slow_lanes);
+                    self.start_flush(shard, Some(last));
+                }
                 Answer::Prepared(last) => shard.outbox().end_preparing(last),
-                Answer::Forwarded { destination, partitions, postponed } => {
-                    shard.outbox().end_forward(destination, partitions, postponed)
+                Answer::Forwarded { destination, round, postponed } => {
+                    shard.outbox().end_forward(destination, round, postponed)
                 }
                 Answer::StoredRoutes(stored) => {
                     self.revision = Some(stored.revision);

@@ -6,6 +6,7 @@
 mod access;
 mod calls;
 mod channels;
+mod flushes;
 mod host;
 mod reservations;
 mod retained;
@@ -15,7 +16,6 @@ mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ironhub_api::requests::topics::FlushOutbox;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::PerPartition;
@@ -130,19 +130,5 @@ impl Leader {
             Ok(page)
         };
         timeout(LEADER_TIME, routed).await.unwrap_or(Err(HubError::Busy))
-    }
-
-    /// Waits until all acknowledged messages are in the partitions of their subscribers.
-    pub(crate) async fn flush_topics(&self) -> Result<(), HubError> {
-        // With a full disk they stay where they are.
-        if !self.facts().topic_access.load().has_rules()
-            || self.facts().condition.disk.check_telemetry().is_err()
-        {
-            return Ok(());
-        }
-        timeout(2 * LEADER_TIME, self.call_partitions(|partition| FlushOutbox { partition }))
-            .await
-            .map_err(|_| HubError::Busy)?
-            .map(drop)
     }
 }

@@ -111,14 +111,15 @@ impl Reservations {
         let (key, size, mut reservations) =
             ((owner.label(), message.topic.clone()), message.size(), shared.lock());
         let mut arriving = reservations.all.get(&key).copied().unwrap_or_default();
-        if arriving.size < size {
-            (arriving.growth, arriving.size) = (Growth::read(store, &key, size)?, size);
-            for (at, owner) in [(1, Some(owner)), (0, None)] {
-                let limit = RetainedUsage::limit(owner, settings);
-                if !reservations.has_room(store, &key, at, arriving.growth[at], limit)? {
-                    return Ok(None);
-                }
+        let (growth, is_reserved) = (Growth::read(store, &key, size)?, size <= arriving.size);
+        for (at, owner) in [(1, Some(owner)), (0, None)] {
+            let limit = RetainedUsage::limit(owner, settings);
+            if !reservations.has_room(store, &key, at, growth[at], limit, is_reserved)? {
+                return Ok(None);
             }
+        }
+        if !is_reserved {
+            (arriving.growth, arriving.size) = (growth, size);
         }
         reservations.set(key.clone(), Some(Arriving { count: arriving.count + 1, ..arriving }));
         Ok(Some(RetainedReservation(Some((shared.clone(), key)))))
@@ -132,6 +133,7 @@ impl Reservations {
         at: usize,
         growth: Growth,
         limit: RetainedUsage,
+        is_reserved: bool,
     ) -> Result<bool, StorageError> {
         if growth == Growth::default() {
             return Ok(true);
@@ -142,6 +144,10 @@ impl Reservations {
             (growth.messages == 0 || used.messages + more.messages <= limit.messages)
                 && (growth.bytes == 0 || used.bytes + more.bytes <= limit.bytes)
         };
+        // Other nodes do not know the reservation, and may have taken its room.
+        if is_reserved {
+            return Ok(fits(growth));
+        }
         let Reserved { at_most, counted_at, .. } = self.sum(name);
         if fits(at_most.replace(Growth::default(), growth)) {
             return Ok(true);

@@ -1,5 +1,6 @@
 //! Retained messages. The system leader stores and reads them, and the node of a publisher checks their limits.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use ironhub_api::commands::TopicCommand;
@@ -41,7 +42,7 @@ impl RetainedMessages<'_> {
         read_retained_usage(self.leader.state.store(), "").map_err(hub_error)
     }
 
-    /// Returns `None` if the limits have no room for a message. An accepted one is always stored, so the messages on their way from other nodes can exceed them. While
+    /// Returns `None` if the limits have no room for a message. One that its shard has accepted is stored, so the messages on their way from other nodes can exceed them. While
     /// its replica is being replaced, a node accepts all.
     pub(crate) fn reserve(
         self,
@@ -74,8 +75,12 @@ impl RetainedMessages<'_> {
     ) -> Result<Vec<RetainedPage>, HubError> {
         // A filter that starts with a wildcard reads all messages, which must not take more than one core.
         static TURNS: Semaphore = Semaphore::const_new(1);
+        static READERS: AtomicUsize = AtomicUsize::new(0);
+        READERS.fetch_add(1, Ordering::Relaxed);
+        scopeguard::defer! { READERS.fetch_sub(1, Ordering::Relaxed); }
         let (_turn, store) = (TURNS.acquire().await, self.leader.state.shared_store());
-        run_blocking(move || find_retained(&*store, &queries)).await?.map_err(hub_error)
+        let readers = READERS.load(Ordering::Relaxed);
+        run_blocking(move || find_retained(&*store, &queries, readers)).await?.map_err(hub_error)
     }
 
     /// Returns the number of deleted messages.

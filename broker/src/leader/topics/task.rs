@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep};
 
 use super::calls::Calls;
 use super::channels::Channels;
+use super::flushes::Flushes;
 use super::host::PartitionHost;
 use super::{Job, MAILBOX_MAX, Reply};
 use crate::leader::context::PartitionContext;
@@ -52,6 +53,7 @@ struct Forwarder {
 pub(in crate::leader) struct ShardTask {
     pub(in crate::leader) shard: TopicShard,
     pub(in crate::leader) channels: Channels,
+    pub(in crate::leader) flushes: Flushes,
     leader: Leader,
     context: Arc<PartitionContext>,
     patience: Duration,
@@ -66,7 +68,6 @@ pub(in crate::leader) struct ShardTask {
     /// In the order of the forwards that are not stored yet.
     forwarders: VecDeque<Forwarder>,
     stored_forwarders: Vec<(Forwarder, Vec<Serial>)>,
-    flushes: Vec<(Serial, Reply<()>)>,
     deletions: Vec<Reply<bool>>,
     gauges: ShardGauges,
     stall: StallGauge,
@@ -166,7 +167,7 @@ impl ShardTask {
             senders: Vec::new(),
             forwarders: VecDeque::new(),
             stored_forwarders: Vec::new(),
-            flushes: Vec::new(),
+            flushes: Flushes::default(),
             deletions: Vec::new(),
             gauges: ShardGauges::default(),
             stall: StallGauge::default(),
@@ -219,6 +220,7 @@ impl ShardTask {
     }
 
     fn advance_calls(&mut self) {
+        self.flushes.advance(self.shard.outbox());
         self.calls.start_distribution(&mut self.shard);
         let routes = self.shard.routes();
         for (forwarder, postponed) in self
@@ -226,11 +228,6 @@ impl ShardTask {
             .extract_if(.., |(it, _)| it.routes.iter().all(|key| routes.is_active(*key)))
         {
             let _ = forwarder.reply.send(Ok(postponed));
-        }
-        for (_, reply) in self.flushes.extract_if(.., |(last, reply)| {
-            reply.is_closed() || self.shard.outbox().is_deleted(*last)
-        }) {
-            let _ = reply.send(Ok(()));
         }
     }
 
@@ -285,10 +282,6 @@ impl ShardTask {
         });
         self.forwarders.push_back(Forwarder { routes: routes.collect(), reply });
         self.shard.accept(forward);
-    }
-
-    pub(in crate::leader) fn flush(&mut self, reply: Reply<()>) {
-        self.flushes.push((self.shard.outbox().last_written(), reply));
     }
 
     pub(in crate::leader) fn delete_session(&mut self, key: SessionKey, reply: Reply<bool>) {

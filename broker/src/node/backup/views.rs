@@ -117,11 +117,15 @@ pub(super) struct HubView {
 }
 
 impl HubView {
-    /// Prefers the replicas of this node, so that the backup depends on as few nodes as possible.
     pub(super) async fn open(cluster: &Arc<Cluster>, runtime: Handle) -> Result<Self, HubError> {
         let leader = &cluster.hub().link_entry.leader()?;
         // The views are of different moments, so a message on its way between two partitions could be in neither.
-        leader.flush_topics().await?;
+        leader.with_topics_flushed(Self::open_views(cluster, runtime)).await
+    }
+
+    /// Prefers the replicas of this node, so that the backup depends on as few nodes as possible.
+    async fn open_views(cluster: &Arc<Cluster>, runtime: Handle) -> Result<Self, HubError> {
+        let leader = &cluster.hub().link_entry.leader()?;
         let sources = leader.device_partitions().map(|partition| async move {
             let (node, index) = leader.call(GetAppliedIndex { partition }).await?;
             let status = cluster.replicas().partition(partition)?.status();

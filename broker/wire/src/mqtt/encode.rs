@@ -116,12 +116,31 @@ impl Encoder {
         out: &mut impl BufMut,
         publish: Outgoing<'_>,
     ) -> Result<(), PublishTooLarge> {
+        let payload = publish.payload;
+        self.publish_start(out, publish, 0)?;
+        out.put_slice(payload);
+        Ok(())
+    }
+
+    /// Like [`Self::publish`], but the caller must append `more_properties` bytes of properties in MQTT 5, and the payload.
+    #[inline]
+    pub fn publish_start(
+        self,
+        out: &mut impl BufMut,
+        publish: Outgoing<'_>,
+        more_properties: usize,
+    ) -> Result<(), PublishTooLarge> {
         let Outgoing { topic, delivery, dup, retain, properties, payload } = publish;
         let topic_len =
             u16::try_from(topic.len()).map_err(|_| PublishTooLarge::Topic(topic.len()))?;
         let id = delivery.ack().map(|ack| ack.id);
-        let length =
-            2 + topic.len() + id.map_or(0, |_| 2) + self.measure(properties) + payload.len();
+        let all_properties =
+            (self.version == Version::V5).then_some(properties.len() + more_properties);
+        let length = 2
+            + topic.len()
+            + id.map_or(0, |_| 2)
+            + all_properties.map_or(0, with_length)
+            + payload.len();
         let size = 1 + with_length(length);
         if REMAINING_LENGTH_MAX < length || (self.packet_bytes_max as usize) < size {
             return Err(PublishTooLarge::Packet(size));
@@ -133,8 +152,10 @@ impl Encoder {
         if let Some(id) = id {
             out.put_u16(id.get());
         }
-        self.write_properties(out, properties);
-        out.put_slice(payload);
+        if let Some(length) = all_properties {
+            remaining_length(out, length);
+            out.put_slice(properties);
+        }
         Ok(())
     }
 

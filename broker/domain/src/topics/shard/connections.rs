@@ -10,8 +10,8 @@ use crate::event::{MessageSource, Origin};
 use crate::time::RunningMs;
 use crate::topics::limits::PARTITION_SESSIONS_MAX;
 use crate::topics::{
-    ChannelId, ConnectionId, ConnectionRecord, EndReason, Goodbye, Input, Login, Operation, Output,
-    Owner, Serial,
+    ChannelId, ConnectionId, ConnectionRecord, EndReason, Goodbye, Input, Lane, Login, Operation,
+    Output, Owner, Serial,
 };
 
 /// Time for a connection to hand over what it has received when a newer one arrives, in milliseconds.
@@ -74,11 +74,13 @@ impl TopicShard {
         self.inputs.push_back((channel, None));
     }
 
+    /// All owners wait for this, so it leaves expensive work to their turns.
     pub(super) fn take_input(&mut self) -> Result<bool, HubError> {
         let Some((channel, input)) = self.inputs.pop_front() else { return Ok(false) };
         let context = &mut self.context;
         context.changes.cost += RECEIVER_COST;
         let Some((connection, input)) = input else {
+            self.candidates.retain(|_, candidate| candidate.channel != channel);
             self.sessions.values_mut().for_each(|session| session.detach(channel, context));
             return Ok(true);
         };
@@ -88,10 +90,26 @@ impl TopicShard {
         ) {
             (Some(session), input) => session.take_input(channel, connection, input, context),
             (None, Input::Connect(login)) => {
-                self.connect(Candidate { channel, connection, login: *login })?
+                self.connects.push(Lane::of(&login.key.owner.label()), connection);
+                self.candidates
+                    .insert(connection, Candidate { channel, connection, login: *login });
             }
-            (None, _) => context.send(channel, connection, Output::Ended(EndReason::Lost)),
+            (None, _) => {
+                self.candidates.remove(&connection);
+                context.send(channel, connection, Output::Ended(EndReason::Lost))
+            }
         }
+        Ok(true)
+    }
+
+    pub(super) fn take_connect(&mut self) -> Result<bool, HubError> {
+        let Some(connection) = self.connects.pop() else { return Ok(false) };
+        let before = self.context.changes.cost;
+        self.context.changes.cost += RECEIVER_COST;
+        if let Some(candidate) = self.candidates.remove(&connection) {
+            self.connect(candidate)?;
+        }
+        self.connects.spend(self.context.changes.cost - before);
         Ok(true)
     }
 
@@ -202,16 +220,13 @@ impl Session {
                 self.attach(channel, received_through, context);
             }
             Input::Work { after, operations, done } => {
-                done.into_iter().for_each(|message| self.end_delivery(message, context));
+                self.done.extend(done);
                 if let Some(attachment) = &mut self.attachment {
                     attachment.taken = after.saturating_sub(attachment.operations.len() as u64);
                     attachment.operations.extend(operations);
                 }
             }
-            Input::Abort(goodbye) => {
-                self.review(context);
-                self.disconnect(EndReason::Closed, goodbye, context);
-            }
+            Input::Abort(goodbye) => (self.attachment, self.aborted) = (None, Some(goodbye)),
         }
         self.wake(context);
     }
@@ -316,6 +331,7 @@ impl Session {
         goodbye: Goodbye,
         context: &mut Context,
     ) {
+        self.end_done_deliveries(context);
         let Some(connection) = self.record.connection.take() else { return };
         context.connections.remove(&connection.id);
         self.send(Output::Ended(reason), context);
@@ -326,11 +342,12 @@ impl Session {
             .and_then(|mut attachment| attachment.operations.pop_back())
         {
             Some(Operation::Close(waiting)) => waiting,
-            _ => goodbye,
+            _ => self.aborted.unwrap_or(goodbye),
         };
-        self.disconnect_at = None;
+        (self.disconnect_at, self.aborted) = (None, None);
         let record = &mut self.record;
-        if reason == EndReason::TakenOver {
+        // Its node may have missed the answer, and then repeats the connect.
+        if matches!(reason, EndReason::TakenOver | EndReason::Lost) {
             record.replaced.insert(0, connection.id);
             record.replaced.truncate(REPLACED_MAX);
         }

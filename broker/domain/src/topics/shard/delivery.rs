@@ -209,7 +209,13 @@ impl Session {
         self.queue.send(entry, record);
     }
 
-    pub(super) fn end_delivery(&mut self, message: Serial, context: &mut Context) {
+    pub(super) fn end_done_deliveries(&mut self, context: &mut Context) {
+        for message in std::mem::take(&mut self.done) {
+            self.end_delivery(message, context);
+        }
+    }
+
+    fn end_delivery(&mut self, message: Serial, context: &mut Context) {
         if let Some(InFlight { entry, .. }) = self.queue.remove(message) {
             // Its row can outlive that of a newer retained message, so the next leader would repeat only the older one.
             let must_store = entry.message.may_be_retained

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::session::Session;
 use super::subscriptions::Subscriber;
+use crate::topics::name::split_level;
 use crate::topics::{Grants, Owner, Serial, SessionKey};
 
 /// The subscriptions of a shard, except shared ones.
@@ -113,8 +114,4 @@ impl FilterTree {
             .map(|child| child.find(rest, found))
             .sum::<usize>()
     }
-}
-
-fn split_level(name: &str) -> (&str, Option<&str>) {
-    name.split_once('/').map_or((name, None), |(level, rest)| (level, Some(rest)))
 }

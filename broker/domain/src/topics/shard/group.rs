@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::rc::Rc;
+
 use std::sync::Arc;
 
 use super::delivery::TURN_COST;
@@ -203,7 +203,7 @@ impl Session {
         let message = sent.entry.message.load(&*context.host, &mut context.changes.cost)?;
         let content =
             EnvelopeContent::Assign { session: address.session, connection, lock, message };
-        context.outbox.push(Some(address.place), content, &self.quota, &mut context.changes);
+        context.outbox.push(Some(address.place), content, self.quota.lane, &mut context.changes);
         self.store(context);
         Ok(())
     }
@@ -232,7 +232,7 @@ impl Session {
         context.outbox.push(
             Some(group_key(filter).place()),
             content,
-            &self.quota,
+            self.quota.lane,
             &mut context.changes,
         );
     }
@@ -244,7 +244,7 @@ impl Session {
             .for_each(|(subscription, filter)| self.join_group(subscription, filter, context));
     }
 
-    /// The subscription is already removed.
+    /// The subscription is already removed. The caller must remove the waiting messages of the group.
     pub(super) fn leave_group(
         &mut self,
         subscription: Serial,
@@ -255,13 +255,13 @@ impl Session {
             |sent| sent.entry.lock().is_some_and(|lock| lock.subscription == subscription),
             context,
         );
-        self.remove_obsolete(context);
+        context.changes.cost += self.queue.in_flight().len();
         let content =
             EnvelopeContent::Leave { filter: filter.into(), member: self.address(subscription) };
         context.outbox.push(
             Some(group_key(filter).place()),
             content,
-            &self.quota,
+            self.quota.lane,
             &mut context.changes,
         );
         self.store(context);
@@ -306,12 +306,12 @@ impl TopicShard {
 
 impl Context {
     /// Has no effect unless the message is that of a group.
-    pub(super) fn settle(&mut self, entry: &Entry, quota: &Rc<Quota>) {
+    pub(super) fn settle(&mut self, entry: &Entry, quota: &Quota) {
         if let Some(lock) = entry.lock() {
             self.outbox.push(
                 Some(lock.place),
                 EnvelopeContent::Settle(lock),
-                quota,
+                quota.lane,
                 &mut self.changes,
             );
         }

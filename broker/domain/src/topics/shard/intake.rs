@@ -7,6 +7,7 @@ use super::messages::cost_of;
 use super::{Forward, RECEIVER_COST, TopicShard};
 use crate::HubError;
 use crate::ids::PartitionId;
+use crate::partition::KeyHash;
 use crate::topics::limits::{DELIVERY_IDENTIFIERS_MAX, PARTITION_SESSIONS_MAX};
 use crate::topics::{
     DropReason, Envelope, EnvelopeContent, Lane, Qos, Receiver, Receivers, Serial, SourcePosition,
@@ -16,6 +17,9 @@ use crate::topics::{
 /// Identifiers of one message in addition to the first one of each session, so that it fits a command. The sessions share them equally.
 const MORE_IDENTIFIERS_MAX: usize = 16_384;
 
+/// One of this many forwards begins without the debts of the previous one, so that no source is always postponed.
+const DEBT_FREE_ONE_IN: u32 = 32;
+
 pub(super) struct Incoming {
     source: PartitionId,
     envelopes: std::vec::IntoIter<Envelope>,
@@ -23,7 +27,9 @@ pub(super) struct Incoming {
     /// The lanes of which envelopes are missing or postponed.
     held: BTreeSet<Lane>,
     has_begun: bool,
-    /// The work that each lane has caused.
+    /// The lanes of which envelopes are postponed.
+    stopped: BTreeSet<Lane>,
+    /// The work that each lane has caused, including its debt.
     costs: BTreeMap<Lane, usize>,
     postponed: Vec<Serial>,
 }
@@ -42,13 +48,15 @@ impl Incoming {
             if serial <= *reached {
                 continue;
             }
-            if self.costs.get(&lane).is_none_or(|cost| *cost < cost_max) {
+            if !self.stopped.contains(&lane)
+                && self.costs.get(&lane).is_none_or(|cost| *cost < cost_max)
+            {
                 *reached = serial;
                 position.last = position.last.max(serial);
                 return Some(envelope);
             }
             // Later envelopes of this lane must not overtake it, even if the next commit has a larger budget.
-            self.costs.insert(lane, usize::MAX);
+            self.stopped.insert(lane);
             position.behind.entry(lane).or_insert(position.last);
             self.held.insert(lane);
             self.postponed.push(serial);
@@ -62,14 +70,23 @@ impl Incoming {
 
 impl TopicShard {
     /// Forwards take effect in the order of these calls; see [`Commit::forwards`](super::Commit::forwards).
-    pub fn accept(&mut self, forward: Forward) {
+    pub fn accept(&mut self, mut forward: Forward) {
+        let newest = self.source_terms.entry(forward.source).or_default();
+        *newest = forward.term.max(*newest);
+        // A former leader has matched with other routes, and would move the position past envelopes that its successor is sending.
+        let refused = if forward.term < *newest {
+            std::mem::take(&mut forward.envelopes)
+        } else {
+            Vec::new()
+        };
         self.incoming.push_back(Incoming {
             source: forward.source,
             last: forward.envelopes.last().map(|last| last.serial).unwrap_or_default(),
             held: forward.held.into_iter().collect(),
             has_begun: false,
+            stopped: BTreeSet::new(),
             costs: BTreeMap::new(),
-            postponed: Vec::new(),
+            postponed: refused.iter().map(|envelope| envelope.serial).collect(),
             envelopes: forward.envelopes.into_iter(),
         });
     }
@@ -85,11 +102,7 @@ impl TopicShard {
         self.are_counters_changed = true;
         let position = self.counters.positions.entry(incoming.source).or_default();
         let Some(Envelope { lane, content, .. }) = incoming.next(position, cost_max) else {
-            self.context
-                .changes
-                .commit
-                .forwards
-                .extend(self.incoming.pop_front().map(|ended| ended.postponed));
+            self.end_forward(cost_max);
             return Ok(true);
         };
         // A quarter of the bytes counts for the lane, so that a full forward fits its budget unless others wait.
@@ -114,6 +127,21 @@ impl TopicShard {
         *self.incoming[0].costs.entry(lane).or_default() +=
             self.context.changes.cost.saturating_sub(uncounted);
         Ok(true)
+    }
+
+    /// One envelope can cost many budgets. The excess is the *debt* of its lane, which the waiting forwards pay.
+    fn end_forward(&mut self, cost_max: usize) {
+        let Some(ended) = self.incoming.pop_front() else { return };
+        self.context.changes.commit.forwards.push(ended.postponed);
+        self.ended_forwards += 1;
+        // Sources often arrive in a fixed order, so a plain count could always choose the same one.
+        let draw = KeyHash::of(self.ended_forwards.to_le_bytes()).high_bits();
+        if let Some(next) =
+            self.incoming.front_mut().filter(|_| !draw.is_multiple_of(DEBT_FREE_ONE_IN))
+        {
+            let debts = ended.costs.into_iter().filter(|(_, cost)| *cost > cost_max);
+            next.costs = debts.map(|(lane, cost)| (lane, cost - cost_max)).collect();
+        }
     }
 
     /// A session with several matching subscriptions gets one copy, with the highest QoS (MQTT 5.0 §3.3.4).

@@ -53,10 +53,13 @@ impl TopicShard {
             sessions: Default::default(),
             keys: Default::default(),
             inputs: Default::default(),
+            candidates: Default::default(),
+            connects: Default::default(),
             incoming: Default::default(),
+            ended_forwards: 0,
+            source_terms: BTreeMap::new(),
             compaction_due: None,
             first_step: 0,
-            turn_cost: 0,
             context,
         };
         ShardLoader { shard, layout, in_flight: BTreeMap::new() }
@@ -74,8 +77,15 @@ impl ShardLoader {
     fn place(&mut self, key: Serial, row: TopicRow) -> Option<()> {
         let TopicShard { partition, counters, sessions, context, .. } = &mut self.shard;
         match row {
-            TopicRow::Counters(stored) => {
-                context.outbox.set_awaits_parent(stored.partition != *partition);
+            TopicRow::Counters(mut stored) => {
+                if stored.partition != *partition {
+                    // The parent may have been waiting for its own parent when it was split.
+                    let mut splits = PartitionId::devices(self.layout.active)
+                        .flat_map(|id| self.layout.splits_of(id));
+                    let split = splits.find(|split| split.child() == *partition);
+                    stored.partition = split.map_or(stored.partition, |split| split.parent);
+                    context.outbox.await_parent();
+                }
                 (context.changes, *counters) = (Changes::new(stored.last), stored)
             }
             TopicRow::Session { record, in_flight }

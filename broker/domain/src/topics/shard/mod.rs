@@ -37,6 +37,7 @@ use bytes::Bytes;
 
 use self::changes::Changes;
 pub use self::changes::Commit;
+use self::connections::Candidate;
 use self::filter_tree::Filters;
 use self::intake::Incoming;
 use self::messages::MessageStore;
@@ -47,8 +48,8 @@ pub use self::route_set::RouteSet;
 use self::session::Session;
 use self::turns::Turns;
 use super::{
-    AccessList, ChannelId, ConnectionId, Input, Output, Owner, Serial, SessionKey, ShardCounters,
-    TopicMessage, TopicRow, TopicSettings,
+    AccessList, ChannelId, ConnectionId, Input, Lane, Output, Owner, Serial, SessionKey,
+    ShardCounters, TopicMessage, TopicRow, TopicSettings,
 };
 use crate::HubError;
 use crate::device::rate_limit::Volume;
@@ -59,8 +60,6 @@ use crate::time::RunningMs;
 
 /// The cost after which a commit gets no further step. The largest step has 3.2 MB, and a command 4 MiB.
 const COMMIT_COST_MAX: usize = 768 << 10;
-/// The cost after which the sessions of the next owner have their turn.
-const OWNER_TURN_COST: usize = 128 << 10;
 /// The cost of one receiver of a message.
 const RECEIVER_COST: usize = 16;
 /// Time for which a change may stay unwritten if its loss only repeats a message with QoS 1, in milliseconds.
@@ -70,8 +69,9 @@ const LAZY_MS: u64 = 1000;
 type Step = fn(&mut TopicShard) -> Result<bool, HubError>;
 
 /// The kinds of work, and their shares of a commit. Sessions can send more than arrives, so only slow clients get a backlog.
-const STEPS: [(Step, usize); 5] = [
+const STEPS: [(Step, usize); 6] = [
     (TopicShard::take_input, 256 << 10),
+    (TopicShard::take_connect, 256 << 10),
     (TopicShard::take_envelope, 192 << 10),
     (TopicShard::take_retained_page, 128 << 10),
     (TopicShard::run_session, 512 << 10),
@@ -107,7 +107,7 @@ pub struct Conditions {
     pub is_disk_full: bool,
     /// Time for a connection to resume after its channel or its leader is lost.
     pub patience_ms: u64,
-    /// The work for one [`Lane`](super::Lane) after which its other messages are postponed. The waiting forwards share it. A receiver costs 20.
+    /// The work for one [`Lane`] after which its other messages are postponed. The waiting forwards share it. A receiver costs 20.
     pub lane_cost_max: usize,
 }
 
@@ -119,12 +119,16 @@ pub struct TopicShard {
     keys: BTreeMap<SessionKey, Serial>,
     /// `None` is the end of the channel.
     inputs: VecDeque<(ChannelId, Option<(ConnectionId, Input)>)>,
+    /// The new connections, and their order. Those that have left are only in the latter.
+    candidates: BTreeMap<ConnectionId, Candidate>,
+    connects: Turns<ConnectionId>,
     incoming: VecDeque<Incoming>,
+    ended_forwards: u64,
+    /// The highest term in the forwards of each source.
+    source_terms: BTreeMap<PartitionId, u64>,
     compaction_due: Option<RunningMs>,
     /// The kind of work that begins the next commit.
     first_step: usize,
-    /// The cost of the sessions since the last turn of an owner ended.
-    turn_cost: usize,
     context: Context,
 }
 
@@ -172,14 +176,17 @@ impl TopicShard {
         self.context.changes.last() > Serial::default() || !self.counters.positions.is_empty()
     }
 
-    /// The partition whose outbox must be flushed before this one prepares envelopes; see [`ShardCounters::partition`].
+    /// The partition whose outbox can have earlier envelopes of these sessions; see [`ShardCounters::partition`].
     pub fn awaited_parent(&self) -> Option<PartitionId> {
         Some(self.counters.partition).filter(|parent| *parent != self.partition)
     }
 
-    pub fn note_parent_flushed(&mut self) {
-        (self.counters.partition, self.are_counters_changed) = (self.partition, true);
-        self.context.outbox.set_awaits_parent(false);
+    /// Takes the [slow lanes](Outbox::find_slow_lanes) of the parent. Only these still wait for it.
+    pub fn note_parent_flushed(&mut self, slow_lanes: Vec<Lane>) {
+        if slow_lanes.is_empty() {
+            (self.counters.partition, self.are_counters_changed) = (self.partition, true);
+        }
+        self.context.outbox.note_parent_flushed(slow_lanes);
     }
 
     /// The time at which [`Self::work`] has something to do without further input. It can be in the past.
@@ -188,6 +195,7 @@ impl TopicShard {
         let has_intake = !self.incoming.is_empty() || context.retained.has_pages();
         if has_intake
             || !self.inputs.is_empty()
+            || !self.connects.is_empty()
             || !context.ready.is_empty()
             || context.changes.has_garbage()
         {
@@ -255,11 +263,7 @@ impl TopicShard {
         } else if session.is_over(&self.context) {
             self.remove_session(serial);
         }
-        self.turn_cost += self.context.changes.cost - before;
-        if self.turn_cost >= OWNER_TURN_COST {
-            self.turn_cost = 0;
-            self.context.ready.end_turn();
-        }
+        self.context.ready.spend(self.context.changes.cost - before);
         Ok(true)
     }
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::Context;
 use super::session::Session;
+use super::{Context, RECEIVER_COST};
 use crate::device::rate_limit::Volume;
 use crate::device_log::{Cause, Event};
 use crate::time::RunningMs;
@@ -88,12 +88,12 @@ impl Session {
         }
         let is_publish = matches!(next, Operation::Publish { .. });
         let (published, until) = attachment.published;
+        let is_turn_over = context.changes.cost >= cost_max;
         // The subscription would get the earlier messages of its own client.
         let is_early = matches!(next, Operation::Subscribe(_))
-            && self.quota.outbox_bytes.get() > 0
-            && !context.outbox.is_flushed(published)
-            && context.conditions.now < until;
-        if context.changes.cost >= cost_max {
+            && context.conditions.now < until
+            && context.outbox.has_pending(self.quota.lane, published, &mut context.changes.cost);
+        if is_turn_over {
             self.wake(context);
         } else if is_early {
             self.block(context);
@@ -151,15 +151,11 @@ impl Session {
                 .into_iter()
                 .for_each(|sent| sent.record.is_received = true),
             Operation::Subscribe(all) => return self.subscribe_all(all, is_new, context),
+            Operation::Unsubscribe(filters) if is_new => {
+                return (self.unsubscribe(&filters, context), Wait::Nothing);
+            }
             Operation::Unsubscribe(filters) => {
-                let outcomes = filters.iter().map(|filter| {
-                    if !is_new || self.unsubscribe(filter, context) {
-                        FilterOutcome::Done
-                    } else {
-                        FilterOutcome::NotSubscribed
-                    }
-                });
-                return (outcomes.collect(), Wait::Nothing);
+                return (vec![FilterOutcome::Done; filters.len()], Wait::Nothing);
             }
             Operation::Close(goodbye) => self.disconnect(EndReason::Closed, goodbye, context),
         }
@@ -229,7 +225,7 @@ impl Session {
         context.outbox.push(
             None,
             EnvelopeContent::Published { message, owner },
-            &self.quota,
+            self.quota.lane,
             &mut context.changes,
         );
         if let Some(reservation) = reservation {
@@ -251,6 +247,8 @@ impl Session {
             !shared.is_empty(),
             own.into_iter().map(|filter| RouteKey::of_filter(filter)).collect(),
         );
+        // Also for those that are refused.
+        context.changes.cost += 8 * RECEIVER_COST * all.len();
         let outcomes = Vec::from_iter(all.into_iter().map(|subscription| {
             if !self.grants.admits(&self.record.key, &subscription.filter) {
                 FilterOutcome::NotAllowed

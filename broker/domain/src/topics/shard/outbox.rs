@@ -28,11 +28,15 @@ const OWNER_BYTES_MAX: usize = 1 << 20;
 const OWNER_JOINS_MAX: usize = 8 * OWNER_SHARED_SUBSCRIPTIONS_MAX;
 /// Enough for a while without a leader of a destination.
 const BYTES_MAX: usize = 32 << 20;
+/// Every forward lists the lanes that wait. If there are more, all wait.
+const SLOW_LANES_MAX: usize = 256;
 
 /// Envelopes for another shard.
 #[derive(Clone, Debug)]
 pub struct Forward {
     pub source: PartitionId,
+    /// Of the leader of the source.
+    pub term: u64,
     pub destination: PartitionId,
     /// The destination refuses them if it has had another number of splits: some receivers may have left it.
     pub splits: usize,
@@ -45,7 +49,22 @@ struct Pending {
     envelope: Envelope,
     /// The number of destinations that have not confirmed it.
     remaining: usize,
-    quota: Option<Rc<Quota>>,
+}
+
+struct Row {
+    /// The number of envelopes that have not ended.
+    remaining: usize,
+    /// Of all that it was written with.
+    lanes: BTreeSet<Lane>,
+}
+
+impl Row {
+    fn new(envelopes: &[Envelope]) -> Self {
+        Self {
+            remaining: envelopes.len(),
+            lanes: envelopes.iter().map(|envelope| envelope.lane).collect(),
+        }
+    }
 }
 
 #[derive(Default)]
@@ -109,12 +128,15 @@ pub struct Outbox {
     source: PartitionId,
     pending: BTreeMap<Serial, Pending>,
     bytes: usize,
+    lane_bytes: BTreeMap<Lane, usize>,
     /// The part of `bytes` by which owners exceed [`OWNER_BYTES_MAX`].
     excess_bytes: usize,
     /// The pending envelopes with which members join their groups.
     joins: BTreeMap<Lane, BTreeSet<Serial>>,
-    /// The rows, each by its last envelope, and the number of envelopes that remain in it.
-    rows: BTreeMap<Serial, usize>,
+    /// The rows, each by its last envelope.
+    rows: BTreeMap<Serial, Row>,
+    /// A commit that is not durable yet has changed them.
+    are_rows_changed: bool,
     /// Rows with envelopes that have ended.
     outdated: BTreeSet<Serial>,
     written_through: Serial,
@@ -128,9 +150,16 @@ pub struct Outbox {
     reservations: VecDeque<(Serial, Rc<Quota>, Box<dyn Any>)>,
     /// After a split, earlier envelopes of the sessions may still be in the outbox of the parent.
     awaits_parent: bool,
+    /// The lanes that still have such envelopes after its answer, and those that a backup has paused. Their envelopes are not matched.
+    parent_lanes: Vec<Lane>,
+    paused_lanes: Vec<Lane>,
+    round: u32,
     /// The number of partitions when the envelopes were matched.
     partitions: u32,
     destinations: BTreeMap<PartitionId, Destination>,
+    /// The last matched retained message of each topic and its destinations, until it ends. Its successor follows it there even without
+    /// a route, because a new subscriber could get it after the current value.
+    retained: BTreeMap<(Lane, KeyHash), (Serial, Vec<PartitionId>)>,
     /// The destinations whose last call has failed.
     failing: BTreeSet<PartitionId>,
     has_progressed: bool,
@@ -142,22 +171,22 @@ impl Outbox {
     }
 
     pub(super) fn load(&mut self, key: Serial, envelopes: Vec<Envelope>) {
-        self.rows.insert(key, envelopes.len());
+        self.rows.insert(key, Row::new(&envelopes));
         self.written_through = key;
         self.note_stored();
-        envelopes.into_iter().for_each(|envelope| self.insert(envelope, None));
+        envelopes.into_iter().for_each(|envelope| self.insert(envelope));
     }
 
     pub(super) fn push(
         &mut self,
         to: Option<KeyHash>,
         content: EnvelopeContent,
-        quota: &Rc<Quota>,
+        lane: Lane,
         changes: &mut Changes,
     ) -> Serial {
         let serial = changes.next_serial();
         changes.cost += content.size();
-        self.insert(Envelope { serial, to, lane: quota.lane, content }, Some(quota.clone()));
+        self.insert(Envelope { serial, to, lane, content });
         serial
     }
 
@@ -167,17 +196,17 @@ impl Outbox {
         self.reservations.push_back((self.last(), quota.clone(), reservation));
     }
 
-    fn insert(&mut self, envelope: Envelope, quota: Option<Rc<Quota>>) {
-        self.count(envelope.content.size().cast_signed(), quota.as_deref());
+    fn insert(&mut self, envelope: Envelope) {
+        self.count(envelope.content.size().cast_signed(), envelope.lane);
         if let EnvelopeContent::Join { .. } = envelope.content {
             self.joins.entry(envelope.lane).or_default().insert(envelope.serial);
         }
-        self.pending.insert(envelope.serial, Pending { envelope, remaining: 0, quota });
+        self.pending.insert(envelope.serial, Pending { envelope, remaining: 0 });
     }
 
     fn remove(&mut self, serial: Serial) {
-        let Some(Pending { envelope, quota, .. }) = self.pending.remove(&serial) else { return };
-        self.count(-envelope.content.size().cast_signed(), quota.as_deref());
+        let Some(Pending { envelope, .. }) = self.pending.remove(&serial) else { return };
+        self.count(-envelope.content.size().cast_signed(), envelope.lane);
         if self
             .joins
             .get_mut(&envelope.lane)
@@ -185,24 +214,35 @@ impl Outbox {
         {
             self.joins.remove(&envelope.lane);
         }
-        if let Some((key, count)) = self.rows.range_mut(serial..).next() {
-            *count -= 1;
+        if let Some(key) = retained_key(&envelope)
+            && self.retained.get(&key).is_some_and(|(last, _)| *last == serial)
+        {
+            self.retained.remove(&key);
+        }
+        if let Some((key, row)) = self.rows.range_mut(serial..).next() {
+            row.remaining -= 1;
             self.outdated.insert(*key);
         }
     }
 
-    fn count(&mut self, change: isize, quota: Option<&Quota>) {
+    fn count(&mut self, change: isize, lane: Lane) {
         self.bytes = self.bytes.saturating_add_signed(change);
-        if let Some(Quota { outbox_bytes, .. }) = quota {
-            self.excess_bytes -= outbox_bytes.get().saturating_sub(OWNER_BYTES_MAX);
-            outbox_bytes.update(|bytes| bytes.saturating_add_signed(change));
-            self.excess_bytes += outbox_bytes.get().saturating_sub(OWNER_BYTES_MAX);
+        let bytes = self.lane_bytes.entry(lane).or_default();
+        self.excess_bytes -= bytes.saturating_sub(OWNER_BYTES_MAX);
+        *bytes = bytes.saturating_add_signed(change);
+        self.excess_bytes += bytes.saturating_sub(OWNER_BYTES_MAX);
+        if *bytes == 0 {
+            self.lane_bytes.remove(&lane);
         }
+    }
+
+    fn bytes_of(&self, lane: Lane) -> usize {
+        self.lane_bytes.get(&lane).copied().unwrap_or_default()
     }
 
     /// The size that limits an owner. While it keeps to its share, the excess of others does not count.
     fn bytes_for(&self, quota: &Quota) -> usize {
-        self.bytes - if quota.outbox_bytes.get() < OWNER_BYTES_MAX { self.excess_bytes } else { 0 }
+        self.bytes - if self.bytes_of(quota.lane) < OWNER_BYTES_MAX { self.excess_bytes } else { 0 }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -214,22 +254,18 @@ impl Outbox {
         let bytes_max = BYTES_MAX.min(memory_max);
         self.bytes_for(quota) < bytes_max
             && quota.unprepared.get() < OWNER_RETAINED_MAX
-            && quota.outbox_bytes.get()
+            && self.bytes_of(quota.lane)
                 < if self.failing.is_empty() { OWNER_BYTES_MAX } else { bytes_max / 2 }
     }
 
     pub(super) fn is_prepared(&self, serial: Serial) -> bool {
-        !self.awaits_parent && serial <= self.prepared_through || self.is_flushed(serial)
-    }
-
-    pub(super) fn set_awaits_parent(&mut self, awaits_parent: bool) {
-        (self.awaits_parent, self.has_progressed) = (awaits_parent, true);
+        !self.awaits_parent && self.list(self.prepared_through, serial).next().is_none()
     }
 
     /// Wills and joins cannot wait for room, so they can exceed the limit.
     pub(super) fn is_overfull(&self, quota: &Quota) -> bool {
         self.bytes_for(quota) >= 2 * BYTES_MAX
-            || quota.outbox_bytes.get() >= BYTES_MAX / 4 * 3
+            || self.bytes_of(quota.lane) >= BYTES_MAX / 4 * 3
             || self.joins.get(&quota.lane).is_some_and(|joins| joins.len() >= OWNER_JOINS_MAX)
     }
 
@@ -241,12 +277,20 @@ impl Outbox {
     /// Whether all envelopes up to this one have taken effect.
     pub fn is_flushed(&self, serial: Serial) -> bool {
         !self.awaits_parent
+            && self.parent_lanes.is_empty()
             && self.pending.first_key_value().is_none_or(|(first, _)| *first > serial)
+    }
+
+    /// Whether an envelope of a lane up to this one has not taken effect.
+    pub(super) fn has_pending(&self, lane: Lane, serial: Serial, cost: &mut usize) -> bool {
+        let mut earlier = self.pending.range(..=serial).rev().inspect(|_| *cost += 1);
+        self.bytes_of(lane) > 0 && earlier.any(|(_, pending)| pending.envelope.lane == lane)
     }
 
     /// Whether all joins of a lane up to this envelope have taken effect.
     pub(super) fn has_joined(&self, (lane, serial): (Lane, Serial)) -> bool {
         !self.awaits_parent
+            && !self.parent_lanes.contains(&lane)
             && self.joins.get(&lane).and_then(BTreeSet::first).is_none_or(|first| *first > serial)
     }
 
@@ -269,6 +313,7 @@ impl Outbox {
     }
 
     fn write_row(&mut self, key: Serial, changes: &mut Changes) {
+        self.are_rows_changed = true;
         let after =
             self.rows.range(..key).next_back().map(|(previous, _)| *previous).unwrap_or_default();
         let envelopes = Vec::from_iter(self.list(after, key).cloned());
@@ -276,7 +321,7 @@ impl Outbox {
             self.rows.remove(&key);
             return changes.delete(key);
         }
-        self.rows.insert(key, envelopes.len());
+        self.rows.insert(key, Row::new(&envelopes));
         let cost = envelopes.iter().map(|envelope| envelope.content.size()).sum();
         changes.put(key, TopicRow::Outbox { source: self.source, envelopes }, cost);
     }
@@ -288,7 +333,11 @@ impl Outbox {
     /// Deletes the rows in which no envelope remains. An older row must go first, because the next leader would otherwise send a replaced
     /// retained message to a new subscriber without its replacement.
     pub(super) fn trim(&mut self, changes: &mut Changes) {
-        while self.outdated.first().is_some_and(|key| self.rows.get(key) == Some(&0)) {
+        while self
+            .outdated
+            .first()
+            .is_some_and(|key| self.rows.get(key).is_some_and(|row| row.remaining == 0))
+        {
             self.compact(changes);
         }
     }
@@ -300,23 +349,13 @@ impl Outbox {
 
     /// Notes that the last commit is durable.
     pub fn note_stored(&mut self) {
-        self.stored_through = self.written_through;
+        (self.stored_through, self.are_rows_changed) = (self.written_through, false);
         self.first_stored = self.rows.keys().next().copied();
-    }
-
-    /// The newest envelope, even if it has ended.
-    pub fn last_written(&self) -> Serial {
-        self.written_through
-    }
-
-    /// Whether the envelopes up to [`Self::last_written`] have taken effect, and no later leader will match them with newer routes.
-    pub fn is_deleted(&self, last: Serial) -> bool {
-        self.is_flushed(last) && self.first_stored.is_none_or(|first| first > last)
     }
 
     /// Returns the last of the next envelopes to prepare, and their retained messages. One call runs at a time.
     pub fn begin_preparing(&mut self) -> Option<(Serial, Vec<(Serial, Retained)>)> {
-        if self.is_preparing {
+        if self.is_preparing || self.awaits_parent {
             return None;
         }
         let (mut last, mut retained, mut bytes) = (None, Vec::new(), 0);
@@ -352,20 +391,20 @@ impl Outbox {
         &mut self,
         routes: &RouteTable,
         layout: &PartitionLayout,
+        term: u64,
     ) -> Vec<Forward> {
-        // After a split, everything is matched again. The destinations ignore what they already have.
         if std::mem::replace(&mut self.partitions, layout.active) != layout.active {
-            self.destinations.clear();
-            self.failing.clear();
-            self.matched_through = Serial::default();
+            self.begin_round();
         }
         self.match_prepared(routes, layout);
         let idle =
             self.destinations.iter_mut().filter(|(_, destination)| destination.sent.is_empty());
         let forwards = idle.map(|(id, destination)| {
-            let (envelopes, held) = destination.begin_call(&self.pending);
+            let (envelopes, mut held) = destination.begin_call(&self.pending);
+            held.extend(self.parent_lanes.iter().chain(&self.paused_lanes));
             Forward {
                 source: self.source,
+                term,
                 destination: *id,
                 splits: layout.count_splits(*id),
                 envelopes,
@@ -375,12 +414,28 @@ impl Outbox {
         forwards.collect()
     }
 
+    /// Matches everything again. The destinations ignore what they already have.
+    fn begin_round(&mut self) {
+        self.destinations.clear();
+        self.failing.clear();
+        (self.matched_through, self.round) = (Serial::default(), self.round.wrapping_add(1));
+    }
+
+    /// Changes when the replies to the running forwards lose their meaning.
+    pub fn round(&self) -> u32 {
+        self.round
+    }
+
     fn match_prepared(&mut self, routes: &RouteTable, layout: &PartitionLayout) {
         let after = std::mem::replace(&mut self.matched_through, self.prepared_through);
         let (mut found, mut unwanted) = (Vec::new(), Vec::new());
         for (serial, pending) in
             self.pending.range_mut((Excluded(after), Included(self.prepared_through)))
         {
+            let lane = pending.envelope.lane;
+            if self.parent_lanes.contains(&lane) || self.paused_lanes.contains(&lane) {
+                continue;
+            }
             match &pending.envelope.content {
                 EnvelopeContent::Published { message, .. } => {
                     routes.find(&message.topic, layout.active, &mut found)
@@ -390,9 +445,16 @@ impl Outbox {
                         Vec::from_iter(pending.envelope.to.map(|place| layout.partition_of(place)))
                 }
             }
+            if let Some(key) = retained_key(&pending.envelope) {
+                let (last, destinations) = self.retained.entry(key).or_default();
+                found.append(destinations);
+                found.sort_unstable();
+                found.dedup();
+                (*last, *destinations) = (*serial, found.clone());
+            }
             pending.remaining = found.len();
             unwanted.extend(found.is_empty().then_some(*serial));
-            let item = (*serial, pending.envelope.lane);
+            let item = (*serial, lane);
             found
                 .iter()
                 .for_each(|id| self.destinations.entry(*id).or_default().queue.push_back(item));
@@ -401,15 +463,9 @@ impl Outbox {
         unwanted.into_iter().for_each(|serial| self.remove(serial));
     }
 
-    /// `partitions` is the number of active ones when the call began. `postponed` is its reply, or `None` if it has failed.
-    pub fn end_forward(
-        &mut self,
-        id: PartitionId,
-        partitions: u32,
-        postponed: Option<Vec<Serial>>,
-    ) {
-        let Some(destination) =
-            self.destinations.get_mut(&id).filter(|_| partitions == self.partitions)
+    /// `round` is [that](Self::round) in which the call began. `postponed` is its reply, or `None` if it has failed.
+    pub fn end_forward(&mut self, id: PartitionId, round: u32, postponed: Option<Vec<Serial>>) {
+        let Some(destination) = self.destinations.get_mut(&id).filter(|_| round == self.round)
         else {
             return;
         };
@@ -432,6 +488,56 @@ impl Outbox {
                 Some(pending) if pending.remaining > 1 => pending.remaining -= 1,
                 _ => self.remove(serial),
             }
+        }
+    }
+}
+
+fn retained_key(envelope: &Envelope) -> Option<(Lane, KeyHash)> {
+    let EnvelopeContent::Published { message, .. } = &envelope.content else { return None };
+    message.retain.then(|| (envelope.lane, KeyHash::of(&message.topic)))
+}
+
+/// For splits and backups, which wait for the earlier envelopes. Those of an owner with expensive messages can take many minutes.
+impl Outbox {
+    /// The newest envelope, even if it has ended.
+    pub fn last_written(&self) -> Serial {
+        self.written_through
+    }
+
+    /// Whether the envelopes up to [`Self::last_written`] have taken effect, and no later leader will match them with newer routes.
+    pub fn is_deleted(&self, last: Serial) -> bool {
+        self.is_flushed(last) && self.first_stored.is_none_or(|first| first > last)
+    }
+
+    /// The lanes for which [`Self::is_deleted`] does not hold. Their envelopes are prepared. Returns `None` if the caller must ask again.
+    pub fn find_slow_lanes(&self, last: Serial) -> Option<Vec<Lane>> {
+        if self.are_rows_changed || !self.is_prepared(last) {
+            return None;
+        }
+        let mut lanes = BTreeSet::from_iter(self.parent_lanes.iter().copied());
+        for lane in self.rows.range(..=last).flat_map(|(_, row)| &row.lanes) {
+            if lanes.insert(*lane) && lanes.len() > SLOW_LANES_MAX {
+                return None;
+            }
+        }
+        Some(lanes.into_iter().collect())
+    }
+
+    /// Keeps all envelopes of these lanes in the rows, until a call without them.
+    pub fn pause(&mut self, lanes: Vec<Lane>) {
+        if std::mem::replace(&mut self.paused_lanes, lanes) != self.paused_lanes {
+            self.begin_round();
+        }
+    }
+
+    pub(super) fn await_parent(&mut self) {
+        self.awaits_parent = true;
+    }
+
+    pub(super) fn note_parent_flushed(&mut self, slow_lanes: Vec<Lane>) {
+        (self.awaits_parent, self.has_progressed) = (false, true);
+        if std::mem::replace(&mut self.parent_lanes, slow_lanes) != self.parent_lanes {
+            self.begin_round();
         }
     }
 }

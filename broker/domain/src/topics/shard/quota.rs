@@ -22,7 +22,6 @@ pub(super) struct Quota {
     pub(super) sessions: Cell<usize>,
     /// Of sessions, wills and subscriptions.
     memory: Cell<usize>,
-    pub(super) outbox_bytes: Cell<usize>,
     /// Its retained messages in the outbox that are not stored as such yet.
     pub(super) unprepared: Cell<usize>,
     /// The sum of [`excess_of`] its wills.
@@ -65,7 +64,11 @@ pub(super) struct Quotas {
 
 impl Quotas {
     pub(super) fn find(&self, owner: &Owner) -> Rc<Quota> {
-        self.owners.get(&owner.label()).cloned().unwrap_or_default()
+        let name = owner.label();
+        self.owners
+            .get(&name)
+            .cloned()
+            .unwrap_or_else(|| Rc::new(Quota { lane: Lane::of(&name), ..Quota::default() }))
     }
 
     /// The number of sessions of accounts and devices.
@@ -79,7 +82,7 @@ impl Quotas {
     ) -> Rc<Quota> {
         let quota = self.owners.entry(key.owner.label() + founder).or_insert_with_key(|name| {
             Rc::new(Quota {
-                lane: Lane(KeyHash::of(name).high_bits()),
+                lane: Lane::of(name),
                 payer: KeyHash::of(if founder.is_empty() { name } else { founder }),
                 is_of_groups: key.owner == Owner::Group,
                 ..Quota::default()
@@ -204,7 +207,7 @@ impl TopicShard {
                 session.drop_entry(entry, DropReason::PartitionFull, &mut self.context);
             }
             // Messages in flight have packet ids, which only the end of the session frees.
-            if freed == 0 && session.record.key.owner.is_client() {
+            if freed == 0 && session.done.is_empty() && session.record.key.owner.is_client() {
                 (session.must_end, freed) = (Some(EndReason::OverQuota), weight);
             }
             session.wake(&mut self.context);

@@ -36,6 +36,10 @@ pub(super) struct Session {
     pub(super) successor: Option<Box<Candidate>>,
     /// When the connection ends, because it has not resumed or has a successor.
     pub(super) disconnect_at: Option<RunningMs>,
+    /// The deliveries that end in the next turn.
+    pub(super) done: Vec<Serial>,
+    /// The connection is gone, and ends in the next turn.
+    pub(super) aborted: Option<Goodbye>,
     pub(super) must_end: Option<EndReason>,
     /// Only in a group.
     pub(super) members: Option<Box<Members>>,
@@ -89,6 +93,8 @@ impl Session {
             attachment: None,
             successor: None,
             disconnect_at: None,
+            done: Vec::new(),
+            aborted: None,
             must_end: None,
             members: (record.key.owner == Owner::Group).then(Box::default),
 
@@ -173,9 +179,12 @@ impl Session {
         let now = context.conditions.now;
         self.is_ready = false;
         context.changes.cost += RECEIVER_COST;
+        self.end_done_deliveries(context);
         self.review(context);
         if let Some(reason) = self.must_end {
             self.disconnect(reason, Goodbye::default(), context);
+        } else if let Some(goodbye) = self.aborted {
+            self.disconnect(EndReason::Closed, goodbye, context);
         } else if self.disconnect_at.is_some_and(|due| due <= now) {
             self.disconnect(
                 if self.successor.is_some() { EndReason::TakenOver } else { EndReason::Lost },

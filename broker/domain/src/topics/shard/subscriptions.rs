@@ -12,7 +12,7 @@ use crate::topics::limits::{
     WILDCARD_PATTERNS_MAX,
 };
 use crate::topics::{
-    Grants, Owner, Qos, Receiver, ReceiverDetails, RetainHandling, RouteKey, Serial,
+    FilterOutcome, Grants, Owner, Qos, Receiver, ReceiverDetails, RetainHandling, RouteKey, Serial,
     SubscriptionRecord, TopicMessage, TopicRow, TopicSubscription, name,
 };
 
@@ -178,13 +178,25 @@ impl Session {
         all.records.insert(serial, Box::new(record));
     }
 
-    /// Returns whether the subscription existed.
-    pub(super) fn unsubscribe(&mut self, filter: &str, context: &mut Context) -> bool {
-        context.changes.cost += RECEIVER_COST;
-        let Some(serial) = self.subscriptions.by_filter.remove(filter) else { return false };
-        self.unload_subscription(serial, filter, context);
-        context.changes.delete(serial);
-        true
+    pub(super) fn unsubscribe(
+        &mut self,
+        filters: &[String],
+        context: &mut Context,
+    ) -> Vec<FilterOutcome> {
+        let groups = self.subscriptions.shared.len();
+        let outcomes = Vec::from_iter(filters.iter().map(|filter| {
+            context.changes.cost += RECEIVER_COST;
+            let Some(serial) = self.subscriptions.by_filter.remove(filter.as_str()) else {
+                return FilterOutcome::NotSubscribed;
+            };
+            self.unload_subscription(serial, filter, context);
+            context.changes.delete(serial);
+            FilterOutcome::Done
+        }));
+        if self.subscriptions.shared.len() < groups {
+            self.remove_obsolete(context);
+        }
+        outcomes
     }
 
     fn unload_subscription(&mut self, serial: Serial, filter: &str, context: &mut Context) {
@@ -231,10 +243,10 @@ impl Session {
         }
         let filters = self.subscriptions.by_filter.keys();
         context.changes.cost += RECEIVER_COST * filters.len();
-        for filter in Vec::from_iter(
-            filters.filter(|filter| !self.grants.admits(&self.record.key, filter)).cloned(),
-        ) {
-            self.unsubscribe(&filter, context);
+        let forbidden = filters.filter(|filter| !self.grants.admits(&self.record.key, filter));
+        let forbidden = Vec::from_iter(forbidden.map(ToString::to_string));
+        self.unsubscribe(&forbidden, context);
+        for filter in forbidden {
             self.report(
                 Event::RequestRefused,
                 Cause::TopicNotAllowed,

@@ -5,16 +5,21 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use crate::topics::Lane;
 
+/// The cost after which the next owner has its turn.
+const TURN_COST: usize = 128 << 10;
+
 pub(super) struct Turns<T> {
     /// None of these is empty.
     queues: BTreeMap<Lane, VecDeque<T>>,
     current: Lane,
     has_turn_ended: bool,
+    /// Since it last reached [`TURN_COST`].
+    cost: usize,
 }
 
 impl<T> Default for Turns<T> {
     fn default() -> Self {
-        Self { queues: BTreeMap::new(), current: Lane::default(), has_turn_ended: false }
+        Self { queues: BTreeMap::new(), current: Lane::default(), has_turn_ended: false, cost: 0 }
     }
 }
 
@@ -47,6 +52,15 @@ impl<T> Turns<T> {
             self.queues.remove(&self.current);
         }
         item
+    }
+
+    /// Counts the work for the last item, which can end the turn.
+    pub(super) fn spend(&mut self, cost: usize) {
+        self.cost += cost;
+        if self.cost >= TURN_COST {
+            self.cost = 0;
+            self.end_turn();
+        }
     }
 
     pub(super) fn end_turn(&mut self) {

@@ -26,10 +26,10 @@ pub enum Call {
 pub enum Request {
     /// With the last envelope that is then prepared.
     Retain(Vec<(Serial, Retained)>, Option<Serial>),
-    /// With the number of partitions that the caller knows.
+    /// With the round of the outbox.
     Forward(Forward, u32),
-    /// With the term and the last envelope of the parent when the request arrived.
-    Flush(PartitionId, Option<(u64, Serial)>),
+    /// With the last envelope of the parent when the first request arrived.
+    Flush(PartitionId, Option<Serial>),
     ReadRoutes,
     ChangeRoutes(RouteChange),
     ReadRetained(Vec<RetainedQuery>),
@@ -37,8 +37,8 @@ pub enum Request {
 
 pub enum Answer {
     Prepared(Serial),
-    Forwarded { destination: PartitionId, partitions: u32, postponed: Option<Vec<Serial>> },
-    ParentFlushed,
+    Forwarded { destination: PartitionId, round: u32, postponed: Option<Vec<Serial>> },
+    ParentFlushed(Serial, Vec<Lane>),
     StoredRoutes(u64, Vec<RouteKey>),
     RoutesChanged { revision: Option<u64>, changes: usize },
     Retained(Vec<RetainedPage>),
@@ -141,19 +141,21 @@ impl Hub {
                 self.system.retain(caller.partition, messages, world);
                 Answer::Prepared(last?)
             }
-            Request::Forward(forward, partitions) => {
-                self.leader(forward.destination).accept(caller, forward, partitions);
+            Request::Forward(forward, round) => {
+                self.leader(forward.destination).accept(caller, forward, round);
                 return None;
             }
-            Request::Flush(id, start) => {
-                let parent = self.leader(id);
-                let (term, outbox) = (parent.id.term, parent.shard.outbox());
-                let start =
-                    start.filter(|start| start.0 == term).unwrap_or((term, outbox.last_written()));
-                if !outbox.is_deleted(start.1) {
-                    return Some(Call::Request(Request::Flush(id, Some(start))));
+            Request::Flush(id, last) => {
+                let outbox = self.leader(id).shard.outbox();
+                let last = last.unwrap_or(outbox.last_written());
+                match outbox
+                    .is_deleted(last)
+                    .then(Vec::new)
+                    .or_else(|| outbox.find_slow_lanes(last))
+                {
+                    Some(lanes) => Answer::ParentFlushed(last, lanes),
+                    None => return Some(Call::Request(Request::Flush(id, Some(last)))),
                 }
-                Answer::ParentFlushed
             }
             Request::ReadRoutes => {
                 let (revision, keys) = self.system.routes.entry(caller.partition).or_default();

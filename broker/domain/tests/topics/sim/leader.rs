@@ -21,7 +21,7 @@ pub struct Channel {
 
 struct Forwarder {
     caller: Caller,
-    partitions: u32,
+    round: u32,
     /// Of the groups that its members join.
     routes: Vec<RouteKey>,
 }
@@ -109,6 +109,15 @@ impl Leader {
             self.stored_forwards.extend(commit.forwards);
             self.is_woken = true;
         }
+        // Like a backup.
+        if world.one_in(20) {
+            let outbox = self.shard.outbox();
+            let mut lanes = outbox.find_slow_lanes(outbox.last_written()).unwrap_or_default();
+            lanes.retain(|_| world.fails_one_in(4));
+            let round = outbox.round();
+            outbox.pause(lanes);
+            self.is_woken |= outbox.round() != round;
+        }
         let now = RunningMs(world.now);
         if !std::mem::take(&mut self.is_woken) && self.shard.due().is_none_or(|due| due > now) {
             return Ok(());
@@ -152,15 +161,14 @@ impl Leader {
     }
 
     fn distribute(&mut self, world: &World) {
-        if self.shard.awaited_parent().is_none()
-            && let Some((last, messages)) = self.shard.outbox().begin_preparing()
-        {
+        if let Some((last, messages)) = self.shard.outbox().begin_preparing() {
             let is_early = world.has(Defect::MatchBeforeRetaining);
             self.calls.extend(is_early.then_some((self.id, Call::Answer(Answer::Prepared(last)))));
             self.request(Request::Retain(messages, (!is_early).then_some(last)));
         }
-        for forward in self.shard.outbox().begin_forwards(&self.table, &self.layout) {
-            self.request(Request::Forward(forward, self.layout.active));
+        for forward in self.shard.outbox().begin_forwards(&self.table, &self.layout, self.id.term) {
+            let round = self.shard.outbox().round();
+            self.request(Request::Forward(forward, round));
         }
         while let Some(forwarder) = self.forwarders.pop_front_if(|first| {
             !self.stored_forwards.is_empty()
@@ -193,14 +201,14 @@ impl Leader {
         }
     }
 
-    pub fn accept(&mut self, caller: Caller, forward: Forward, partitions: u32) {
+    pub fn accept(&mut self, caller: Caller, forward: Forward, round: u32) {
         let routes = forward.envelopes.iter().filter_map(|envelope| match &envelope.content {
             EnvelopeContent::Join { filter, .. } => {
                 Some(RouteKey::of_filter(name::strip_share(filter)))
             }
             _ => None,
         });
-        let forwarder = Forwarder { caller, partitions, routes: routes.collect() };
+        let forwarder = Forwarder { caller, round, routes: routes.collect() };
         if forward.splits != self.layout.count_splits(self.id.partition) {
             return self.reply(forwarder, None);
         }
@@ -210,12 +218,12 @@ impl Leader {
 
     fn reply(
         &mut self,
-        Forwarder { caller, partitions, .. }: Forwarder,
+        Forwarder { caller, round, .. }: Forwarder,
         postponed: Option<Vec<Serial>>,
     ) {
         let destination = self.id.partition;
         self.calls
-            .push((caller, Call::Answer(Answer::Forwarded { destination, partitions, postponed })));
+            .push((caller, Call::Answer(Answer::Forwarded { destination, round, postponed })));
     }
 
     /// Learns the layout, and this number of changes of routes.
@@ -231,16 +239,21 @@ impl Leader {
     pub fn take_answer(&mut self, answer: Answer, system: &mut System, world: &mut World) {
         self.is_woken = true;
         match answer {
-            Answer::ParentFlushed => self.shard.note_parent_flushed(),
+            Answer::ParentFlushed(last, slow_lanes) => {
+                self.shard.note_parent_flushed(slow_lanes);
+                if let Some(parent) = self.shard.awaited_parent() {
+                    self.request(Request::Flush(parent, Some(last)));
+                }
+            }
             Answer::Prepared(last) => {
                 self.learn(system, system.spread);
                 self.shard.outbox().end_preparing(last);
             }
-            Answer::Forwarded { destination, partitions, postponed } => {
+            Answer::Forwarded { destination, round, postponed } => {
                 let answer = postponed
                     .filter(|_| !world.fails_one_in(20))
                     .or_else(|| world.has(Defect::ForwardNotRepeated).then(Vec::new));
-                self.shard.outbox().end_forward(destination, partitions, answer);
+                self.shard.outbox().end_forward(destination, round, answer);
             }
             Answer::StoredRoutes(revision, keys) => {
                 self.revision = Some(revision);
