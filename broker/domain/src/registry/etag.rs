@@ -20,7 +20,9 @@ impl IfMatch {
         let mut tags = Vec::new();
         for tag in header.split(',').take(TAGS_MAX) {
             let tag = tag.trim();
-            let tag = tag.strip_prefix("W/").or_else(|| tag.strip_prefix("w/")).unwrap_or(tag);
+            // ETags are in base64, so one without quotes can begin with these characters itself.
+            let weak = tag.strip_prefix("W/").or_else(|| tag.strip_prefix("w/"));
+            let tag = weak.filter(|rest| rest.starts_with('"')).unwrap_or(tag);
             let tag = tag.strip_prefix('"').and_then(|t| t.strip_suffix('"')).unwrap_or(tag);
             match tag {
                 "*" => return Self::Any,

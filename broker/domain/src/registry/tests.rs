@@ -183,3 +183,12 @@ fn invalid_fields_are_refused() {
         assert_eq!(updated.is_ok(), good, "{request:?}");
     }
 }
+
+#[test]
+fn an_etag_that_begins_like_a_weak_one_matches_in_each_spelling() {
+    for etag in ["W/AAAAAAAAA=", "w/AAAAAAAAA="] {
+        for header in [etag.to_owned(), format!("\"{etag}\""), format!("W/\"{etag}\"")] {
+            assert_eq!(IfMatch::parse(&header).check_tag(etag), Ok(()), "{header}");
+        }
+    }
+}
