@@ -11,7 +11,7 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -32,12 +32,13 @@ RATE = 200
 LOADS = {
     name: ({"scenario": name, "devices": DEVICES, "window": 1, "rate": RATE}, count)
     for name, count in OPERATIONS.items()
-} | {
-    # One device makes the batches alike in all runs.
-    "telemetry": (TELEMETRY | {"devices": 1, "window": 1}, 3000),
-    "telemetry-batches": (TELEMETRY | {"devices": 1, "window": 100}, 100_000),
 }
-KINDS = [*LOADS, "events"]
+# The messages that one device sends before it waits. They share one write to the log.
+BATCHES = {"telemetry": 1, "telemetry-batches": 50}
+WRITES = 400
+# This count is exact enough for a narrow limit.
+TELEMETRY_RATIO_MAX = 1.02
+KINDS = [*LOADS, "events", *BATCHES]
 BACKLOG_EVENTS = 60_000
 READ_SECONDS = 15
 IDLE_SECONDS = 5
@@ -54,22 +55,24 @@ RUNS = 3
 class CountedHub(Hub):
     """A hub under callgrind."""
 
-    def __init__(self, directory: Path, nodes: int, command: list[str]):
+    def __init__(self, directory: Path, nodes: int, command: list[str], flags: Sequence[str] = ()):
         valgrind = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={directory}/counts"]
         wrapper = directory / "ironhub"
-        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*valgrind, command[0]])} "$@"\n')
+        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*valgrind, *flags, command[0]])} "$@"\n')
         wrapper.chmod(0o755)
         super().__init__(directory, nodes, [str(wrapper), *command[1:]])
         self.idle_per_second = 0.0
+        # The parts of the last count.
+        self.dumps: list[int] = []
 
     def take_count(self) -> tuple[int, float]:
         """Returns the instructions since the last call, and the time."""
         subprocess.run(["callgrind_control", "--dump", str(self.pids[0])], capture_output=True, check=True)
-        total = 0
+        self.dumps = []
         for dump in self.directory.glob("counts.*"):
-            total += int(re.search(r"^(?:totals|summary): (\d+)", dump.read_text(), re.MULTILINE)[1])
+            self.dumps.append(int(re.search(r"^(?:totals|summary): (\d+)", dump.read_text(), re.MULTILINE)[1]))
             dump.unlink()
-        return total, time.monotonic()
+        return sum(self.dumps), time.monotonic()
 
     def measure_idle(self) -> None:
         time.sleep(IDLE_SECONDS)
@@ -132,16 +135,33 @@ def count_tail(hub: CountedHub) -> float:
     return (total - without) / events
 
 
+def count_telemetry(command: list[str], kinds: list[str]) -> dict[str, float]:
+    """Counts from each write to the next. Periodic work falls between many of them, so the first decile is the result."""
+    counts = {}
+    # With several workers, chance would decide whether the connection is on that of its actor.
+    with start(partial(CountedHub, command=[*command, "--workers=1"], flags=["--dump-before=fdatasync"]), 1) as hub:
+        for kind in kinds:
+            hub.count(TELEMETRY | {"devices": 1, "window": BATCHES[kind], "count": WRITES * BATCHES[kind]})
+            deciles = [count / BATCHES[kind] for count in statistics.quantiles(hub.dumps, n=10)]
+            print(f"deciles of {len(hub.dumps)} writes for {kind}:", *(f"{it:,.0f}" for it in deciles), file=sys.stderr)
+            counts[kind] = deciles[0]
+    return counts
+
+
 def compare_instructions(options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
     if not shutil.which("valgrind"):
         sys.exit("valgrind not found; run: sudo apt-get install valgrind")
     counts = []
     for name, command in hubs.items():
         show(f"counting the instructions of {name}")
-        with start(partial(CountedHub, command=command), 1) as hub:
-            counts.append(count_all(hub, options.kinds))
+        batches = [kind for kind in BATCHES if kind in options.kinds]
+        counts.append(count_telemetry(command, batches) if batches else {})
+        if set(options.kinds) - set(BATCHES):
+            with start(partial(CountedHub, command=command), 1) as hub:
+                counts[-1] |= count_all(hub, options.kinds)
     first = counts[0]
     lines = [[kind, *(f"{it[kind]:,.0f} = {it[kind] / first[kind]:.1%}" for it in counts)] for kind in first]
     print_markdown(["instructions", *hubs], lines)
-    if higher := [kind for kind in first if any(it[kind] > RATIO_MAX * first[kind] for it in counts)]:
-        sys.exit(f"more than {RATIO_MAX:.0%} of the first hub: {', '.join(higher)}")
+    limits = {kind: TELEMETRY_RATIO_MAX if kind in BATCHES else RATIO_MAX for kind in first}
+    if higher := [kind for kind in first if any(it[kind] > limits[kind] * first[kind] for it in counts)]:
+        sys.exit("\n".join(f"{kind}: more than {limits[kind]:.0%} of the first hub" for kind in higher))
