@@ -4,7 +4,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{login, message, publish};
+use crate::values::{forward, login, message, publish};
 
 #[test]
 fn connects_take_turns_and_an_aborted_one_has_no_effect() {
@@ -36,25 +36,11 @@ fn expensive_messages_from_many_partitions_take_turns() {
     let mut hub = SingleShard::new();
     hub.subscribe(0, "t");
     hub.conditions.lane_cost_max = 1;
-    let content =
-        EnvelopeContent::Published { message: message("t", 0, 0).into(), owner: String::new() };
+
     let (rounds, mut taken) = (300, [0; 32]);
     for _ in 0..rounds {
         for (source, count) in PartitionId::devices(32).zip(taken) {
-            let envelope = Envelope {
-                serial: Serial(count + 1),
-                to: None,
-                lane: Lane(1),
-                content: content.clone(),
-            };
-            hub.shard.accept(Forward {
-                source,
-                destination: PartitionId::Device(0),
-                term: 1,
-                splits: 0,
-                envelopes: vec![envelope],
-                held: Vec::new(),
-            });
+            hub.shard.accept(forward(source, [count + 1]));
         }
         let commit = hub.shard.work(hub.conditions.clone()).unwrap();
         for (postponed, count) in commit.forwards.iter().zip(&mut taken) {

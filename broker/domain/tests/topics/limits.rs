@@ -8,7 +8,7 @@ use ironhub_domain::topics::limits::{
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{login, message, publish, subscribe};
+use crate::values::{forward, login, message, publish, subscribe};
 
 #[test]
 fn sessions_are_limited_for_each_account() {
@@ -286,23 +286,8 @@ fn the_forwards_of_all_partitions_share_the_budget_of_an_account() {
     let mut hub = SingleShard::new();
     hub.subscribe(0, "t");
     hub.conditions.lane_cost_max = 10_000;
-    let content =
-        EnvelopeContent::Published { message: message("t", 0, 0).into(), owner: String::new() };
     for source in PartitionId::devices(32) {
-        let envelopes = (1..=100).map(|serial| Envelope {
-            serial: Serial(serial),
-            to: None,
-            lane: Lane(1),
-            content: content.clone(),
-        });
-        hub.shard.accept(Forward {
-            source,
-            destination: PartitionId::Device(0),
-            term: 1,
-            splits: 0,
-            envelopes: envelopes.collect(),
-            held: Vec::new(),
-        });
+        hub.shard.accept(forward(source, 1..=100));
     }
     assert_eq!(hub.shard.work(hub.conditions).unwrap().forwards.len(), 32);
 }

@@ -5,7 +5,7 @@ use ironhub_domain::partition::PartitionLayout;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{login, message, publish, subscribe};
+use crate::values::{forward, login, message, publish, subscribe};
 
 fn retain(number: usize, qos: Qos) -> Operation {
     publish(TopicMessage { qos, retain: true, ..message("t", number, 0) }.into(), 0)
@@ -131,25 +131,13 @@ fn a_repeated_connect_does_not_revive_a_connection_that_was_lost() {
 }
 
 #[test]
-fn a_late_forward_of_a_former_leader_makes_no_envelope_get_skipped() {
+fn a_late_forward_of_an_earlier_term_or_round_makes_no_envelope_get_skipped() {
     let mut hub = SingleShard::new();
     hub.subscribe(0, "t");
-    let [destination, source] = [0, 1].map(PartitionId::Device);
-    for (term, number, postponed) in [(2, 1, 0), (1, 3, 1), (2, 2, 0)] {
-        let content = EnvelopeContent::Published {
-            message: message("t", number, 0).into(),
-            owner: String::new(),
-        };
-        let envelopes =
-            vec![Envelope { serial: Serial(number as u64), to: None, lane: Lane(1), content }];
-        hub.shard.accept(Forward {
-            source,
-            term,
-            destination,
-            splits: 0,
-            envelopes,
-            held: Vec::new(),
-        });
+    for ((term, round), serial, postponed) in
+        [((2, 2), 1, 0), ((1, 3), 4, 1), ((2, 1), 4, 1), ((2, 2), 2, 0), ((3, 1), 3, 0)]
+    {
+        hub.shard.accept(Forward { term, round, ..forward(PartitionId::Device(1), [serial]) });
         let commit = hub.shard.work(hub.conditions.clone()).unwrap();
         assert_eq!((commit.forwards[0].len(), commit.outputs.len()), (postponed, 1 - postponed));
     }

@@ -3,6 +3,7 @@
 use std::sync::{Arc, LazyLock};
 
 use ironhub_domain::event::{AuthMethod, AuthScope, AuthType};
+use ironhub_domain::ids::PartitionId;
 use ironhub_domain::time::RunningMs;
 use ironhub_domain::topics::*;
 
@@ -66,6 +67,27 @@ pub fn publish(message: Arc<TopicMessage>, packet_id: u16) -> Operation {
 pub fn message(topic: &str, number: usize, padding: usize) -> TopicMessage {
     let payload = [&number.to_be_bytes()[..], &vec![0; padding]].concat().into();
     TopicMessage { topic: topic.into(), payload, qos: Qos::AtLeastOnce, ..TopicMessage::default() }
+}
+
+/// Has a message on the topic `t` for each serial, all in one lane.
+pub fn forward(source: PartitionId, serials: impl IntoIterator<Item = u64>) -> Forward {
+    let content =
+        EnvelopeContent::Published { message: message("t", 0, 0).into(), owner: String::new() };
+    let envelopes = serials.into_iter().map(|serial| Envelope {
+        serial: Serial(serial),
+        to: None,
+        lane: Lane(1),
+        content: content.clone(),
+    });
+    Forward {
+        source,
+        term: 1,
+        round: 1,
+        destination: PartitionId::Device(0),
+        splits: 0,
+        envelopes: envelopes.collect(),
+        held: Vec::new(),
+    }
 }
 
 pub fn number_of(payload: &[u8]) -> usize {

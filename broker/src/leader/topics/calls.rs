@@ -83,7 +83,7 @@ impl Calls {
 
         let (routes, layout) = (state.topics.routes.table.read(), state.layout());
         for forward in shard.outbox().begin_forwards(&routes, &layout, self.partition.term()) {
-            let (destination, round) = (forward.destination, shard.outbox().round());
+            let (destination, round) = (forward.destination, forward.round);
             self.start(async move |leader, _| {
                 let postponed = attempt(leader.call(ForwardEnvelopes { forward })).await;
                 Answer::Forwarded { destination, round, postponed }
@@ -128,6 +128,8 @@ impl Calls {
             self.start(async move |leader, _| {
                 let (last, slow_lanes) =
                     repeat(|| leader.call(FlushOutbox { partition, last })).await;
+                // A new subscriber may have got an outdated retained message from the parent, and needs its successor from here.
+                repeat(|| leader.wait_for_topic_routes()).await;
                 Answer::ParentFlushed { last, slow_lanes }
             });
         }

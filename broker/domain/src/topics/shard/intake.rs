@@ -71,14 +71,12 @@ impl Incoming {
 impl TopicShard {
     /// Forwards take effect in the order of these calls; see [`Commit::forwards`](super::Commit::forwards).
     pub fn accept(&mut self, mut forward: Forward) {
-        let newest = self.source_terms.entry(forward.source).or_default();
-        *newest = forward.term.max(*newest);
-        // A former leader has matched with other routes, and would move the position past envelopes that its successor is sending.
-        let refused = if forward.term < *newest {
-            std::mem::take(&mut forward.envelopes)
-        } else {
-            Vec::new()
-        };
+        let round = (forward.term, forward.round);
+        let newest = self.source_rounds.entry(forward.source).or_default();
+        *newest = round.max(*newest);
+        // An earlier round has matched with other routes, and would move the position past envelopes that the current one is sending.
+        let refused =
+            if round < *newest { std::mem::take(&mut forward.envelopes) } else { Vec::new() };
         self.incoming.push_back(Incoming {
             source: forward.source,
             last: forward.envelopes.last().map(|last| last.serial).unwrap_or_default(),

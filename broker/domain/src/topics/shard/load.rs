@@ -57,7 +57,7 @@ impl TopicShard {
             connects: Default::default(),
             incoming: Default::default(),
             ended_forwards: 0,
-            source_terms: BTreeMap::new(),
+            source_rounds: BTreeMap::new(),
             compaction_due: None,
             first_step: 0,
             context,

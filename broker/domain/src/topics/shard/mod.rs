@@ -124,8 +124,8 @@ pub struct TopicShard {
     connects: Turns<ConnectionId>,
     incoming: VecDeque<Incoming>,
     ended_forwards: u64,
-    /// The highest term in the forwards of each source.
-    source_terms: BTreeMap<PartitionId, u64>,
+    /// The highest term and round in the forwards of each source.
+    source_rounds: BTreeMap<PartitionId, (u64, u32)>,
     compaction_due: Option<RunningMs>,
     /// The kind of work that begins the next commit.
     first_step: usize,

@@ -37,6 +37,8 @@ pub struct Forward {
     pub source: PartitionId,
     /// Of the leader of the source.
     pub term: u64,
+    /// The [round](Outbox::round) of that leader.
+    pub round: u32,
     pub destination: PartitionId,
     /// The destination refuses them if it has had another number of splits: some receivers may have left it.
     pub splits: usize,
@@ -405,6 +407,7 @@ impl Outbox {
             Forward {
                 source: self.source,
                 term,
+                round: self.round,
                 destination: *id,
                 splits: layout.count_splits(*id),
                 envelopes,
@@ -418,7 +421,7 @@ impl Outbox {
     fn begin_round(&mut self) {
         self.destinations.clear();
         self.failing.clear();
-        (self.matched_through, self.round) = (Serial::default(), self.round.wrapping_add(1));
+        (self.matched_through, self.round) = (Serial::default(), self.round + 1);
     }
 
     /// Changes when the replies to the running forwards lose their meaning.

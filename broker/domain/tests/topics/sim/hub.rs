@@ -26,8 +26,7 @@ pub enum Call {
 pub enum Request {
     /// With the last envelope that is then prepared.
     Retain(Vec<(Serial, Retained)>, Option<Serial>),
-    /// With the round of the outbox.
-    Forward(Forward, u32),
+    Forward(Forward),
     /// With the last envelope of the parent when the first request arrived.
     Flush(PartitionId, Option<Serial>),
     ReadRoutes,
@@ -141,8 +140,8 @@ impl Hub {
                 self.system.retain(caller.partition, messages, world);
                 Answer::Prepared(last?)
             }
-            Request::Forward(forward, round) => {
-                self.leader(forward.destination).accept(caller, forward, round);
+            Request::Forward(forward) => {
+                self.leader(forward.destination).accept(caller, forward);
                 return None;
             }
             Request::Flush(id, last) => {

@@ -167,8 +167,7 @@ impl Leader {
             self.request(Request::Retain(messages, (!is_early).then_some(last)));
         }
         for forward in self.shard.outbox().begin_forwards(&self.table, &self.layout, self.id.term) {
-            let round = self.shard.outbox().round();
-            self.request(Request::Forward(forward, round));
+            self.request(Request::Forward(forward));
         }
         while let Some(forwarder) = self.forwarders.pop_front_if(|first| {
             !self.stored_forwards.is_empty()
@@ -201,14 +200,14 @@ impl Leader {
         }
     }
 
-    pub fn accept(&mut self, caller: Caller, forward: Forward, round: u32) {
+    pub fn accept(&mut self, caller: Caller, forward: Forward) {
         let routes = forward.envelopes.iter().filter_map(|envelope| match &envelope.content {
             EnvelopeContent::Join { filter, .. } => {
                 Some(RouteKey::of_filter(name::strip_share(filter)))
             }
             _ => None,
         });
-        let forwarder = Forwarder { caller, round, routes: routes.collect() };
+        let forwarder = Forwarder { caller, round: forward.round, routes: routes.collect() };
         if forward.splits != self.layout.count_splits(self.id.partition) {
             return self.reply(forwarder, None);
         }
@@ -240,6 +239,7 @@ impl Leader {
         self.is_woken = true;
         match answer {
             Answer::ParentFlushed(last, slow_lanes) => {
+                self.learn(system, system.spread);
                 self.shard.note_parent_flushed(slow_lanes);
                 if let Some(parent) = self.shard.awaited_parent() {
                     self.request(Request::Flush(parent, Some(last)));

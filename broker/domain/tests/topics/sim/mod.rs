@@ -92,6 +92,14 @@ fn guarantees_hold_under_faults() {
 }
 
 #[test]
+fn rare_races_leave_no_outdated_retained_value() {
+    // A late forward of an earlier round, and a new partition with older routes than its parent.
+    for seed in [2159323011, 3891272549] {
+        assert_eq!(Simulation::run(seed, None).err(), None, "SEED={seed}");
+    }
+}
+
+#[test]
 fn each_defect_is_detected_by_its_symptom() {
     for (defect, symptom) in [
         (Defect::OutputsBeforeCommit, "acknowledged but not stored"),
