@@ -15,7 +15,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::device::rate_limit::Volume;
-use ironhub_domain::event::D2cMessage;
+use ironhub_domain::event::{D2cMessage, TableKey};
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::partition::KeyHash;
 use tokio::sync::oneshot;
@@ -29,6 +29,7 @@ use super::request::{
 use super::requests::Recipient;
 use super::route::SessionTable;
 use crate::clock;
+use crate::leader::context::reserve_table_keys;
 use crate::metrics::device as meters;
 
 /// A live session of an identity. Dropping it ends the session.
@@ -132,12 +133,16 @@ impl DeviceSession {
         &self,
         messages: Vec<D2cMessage>,
     ) -> Result<oneshot::Receiver<D2cReply>, (HubError, Vec<D2cMessage>)> {
-        let batch = Arc::new(Batch {
-            table_key: self.live.0.table.leader.reserve_table_keys(messages.len()),
-            messages,
-        });
+        let batch =
+            Arc::new(Batch { table_key: self.reserve_table_keys(messages.len()), messages });
         self.request(SessionRequest::SendD2c(batch.clone()), Recipient::Done)
             .map_err(|error| (error, Arc::unwrap_or_clone(batch).messages))
+    }
+
+    /// Returns the first of `count` keys for messages that may reach more than one leader. They also get keys while the hub has no
+    /// table, because a leader can know a newer route than this node.
+    fn reserve_table_keys(&self, count: usize) -> Option<TableKey> {
+        self.live.0.table.may_move().then(|| reserve_table_keys(count))
     }
 
     /// Sends a control. Cannot fail: if the mailbox is full, the control waits for room, in order.
@@ -231,7 +236,7 @@ impl DeviceSession {
         let resume = session.inner.lock().state.as_ref().map(|state| state.resume.clone());
         let ResumeSession { identity, auth, model_id, .. } =
             resume.ok_or(HubError::SessionFenced)?;
-        let table_key = session.table.leader.reserve_table_keys(1);
+        let table_key = self.reserve_table_keys(1);
         let will = SessionRequest::PublishWill {
             message: Box::new(message.clone()),
             auth,

@@ -6,7 +6,8 @@ use crate::time::UnixMs;
 /// Identifies a message among those of its device, also if the hub stores it as several events.
 ///
 /// By default, it is the time and the sequence number of the event. The hub appends a message again if a session repeats it for a new
-/// leader, and if it sends a dead letter again. Such messages carry their key as their last property.
+/// leader, and if it sends a dead letter again. Such messages carry their key as their last property. So do those of an account, which
+/// has messages in many partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TableKey {
     pub time: UnixMs,

@@ -17,6 +17,7 @@ mod recent_activity;
 mod resumes;
 mod rounds;
 mod routes;
+mod table_keys;
 mod taps;
 mod twin_turns;
 
@@ -34,5 +35,6 @@ pub(super) use partition::unexpected_outcome;
 pub(super) use recent_activity::UnsavedActivity;
 pub(crate) use rounds::UsedShare;
 pub(super) use routes::Routes;
+pub(crate) use table_keys::reserve_table_keys;
 pub(super) use taps::{Activity, Note, Tap, Telemetry};
 pub(super) use twin_turns::Turn;

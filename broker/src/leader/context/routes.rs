@@ -14,7 +14,9 @@ use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
 use ironhub_domain::routing::{Destination, Endpoint, EndpointKind, MessageView, RoutingTable};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::topics::Account;
 
+use super::reserve_table_keys;
 use crate::device_log::{self, Cause, Event, Report};
 use crate::metrics::device as meters;
 use crate::partition::commands;
@@ -127,8 +129,11 @@ impl Routes {
                 }
                 continue;
             }
-            if let (Some(key), Destination::Endpoint(index)) = (table_key, destination)
+            // The clients of an account are in many partitions, whose logs all have the same sequence numbers.
+            if let Destination::Endpoint(index) = destination
                 && let EndpointKind::Postgres(_) = self.table.endpoints()[index].kind
+                && let Some(key) = table_key
+                    .or_else(|| Account::is_identity(&origin.device).then(|| reserve_table_keys(1)))
             {
                 key.attach_to(&mut message);
             }

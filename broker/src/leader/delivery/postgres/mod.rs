@@ -1,26 +1,23 @@
 //! Writes the events of a partition to a PostgreSQL table (docs/features/postgres.md).
 //!
 //! Like all deliveries, it repeats events after a failure. The table still has each one once: no failover or restore changes the
-//! [`TableKey`] of a message or gives it to another one, and the insert skips keys that exist.
+//! [`TableKey`](ironhub_domain::event::TableKey) of a message or gives it to another one, and the insert skips keys that exist.
 
 mod row;
 mod table;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use ironhub_api::requests::inspection::DeliveryOutcome;
-use ironhub_domain::event::{Event, TableKey};
-use ironhub_domain::routing::EndpointKind;
+use ironhub_domain::event::Event;
 use ironhub_traces::Destination;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::endpoint_log::EndpointLog;
-use crate::clock;
-use crate::leader::{Leader, run_blocking};
+use crate::leader::run_blocking;
 use row::Row;
 use table::Connection;
 pub(super) use table::Table;
@@ -45,25 +42,6 @@ pub(super) struct Pool {
 impl Default for Pool {
     fn default() -> Self {
         Self { turns: Semaphore::new(CONNECTIONS_MAX), idle: Mutex::default() }
-    }
-}
-
-impl Leader {
-    /// Returns the first of `count` keys for messages that a session may send to more than one leader. `None` if they need none.
-    pub(crate) fn reserve_table_keys(&self, count: usize) -> Option<TableKey> {
-        // Far from the sequence numbers and from the ids of other nodes.
-        static NEXT: LazyLock<AtomicU64> =
-            LazyLock::new(|| rand::random_range(1 << 61..1_u64 << 62).into());
-        let routes = self.facts().routes.load();
-        let has_table = routes
-            .table()
-            .endpoints()
-            .iter()
-            .any(|endpoint| matches!(endpoint.kind, EndpointKind::Postgres(_)));
-        (has_table && self.state.may_move()).then(|| TableKey {
-            time: clock::now(),
-            id: NEXT.fetch_add(count as u64, Ordering::Relaxed),
-        })
     }
 }
 
