@@ -124,7 +124,7 @@ impl EventReader {
     }
 
     /// Returns the events from `sequence` on, or from the oldest available event: at most `events_max`, and no further
-    /// event after `bytes_max` encoded bytes. The result is empty only if there are no events yet.
+    /// event after `bytes_max` bytes of messages and model ids. The result is empty only if there are no events yet.
     pub fn read(
         &self,
         sequence: u64,
@@ -289,11 +289,13 @@ impl Page {
             }
             let decoded =
                 decode_batch(&window.payload(&batch, self.bytes_left), batch.count as usize)?;
+            // It is stored once for a batch, but each event gets a copy.
+            let model_id_bytes = decoded.origin.model_id.as_ref().map_or(0, String::len);
             for (sequence, (position, encoded)) in (batch.first_sequence..).zip(decoded.events) {
                 if sequence < self.from {
                     continue;
                 }
-                self.bytes_left = self.bytes_left.saturating_sub(encoded.len());
+                self.bytes_left = self.bytes_left.saturating_sub(encoded.len() + model_id_bytes);
                 self.events.push(Event {
                     sequence,
                     offset: batch.first_offset + position,

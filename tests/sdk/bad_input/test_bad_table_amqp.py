@@ -121,6 +121,15 @@ async def test_link_to_invalid_address_is_refused_and_other_links_stay(hub, devi
         await raw.close()
 
 
+async def test_model_id_has_the_same_limit_as_over_mqtt(hub, device):
+    raw = await RawDevice.connect(device)
+    _, error = await raw.telemetry(name="long", properties={"com.microsoft:model-id": "m" * 2049}, refused=True)
+    assert error[0] == "com.microsoft:argument-error" and "2048" in error[1]
+    link = await raw.telemetry(properties={"com.microsoft:model-id": "m" * 2048})
+    assert (await link.send(message(b"x"))).descriptor == ACCEPTED
+    await raw.close()
+
+
 TRANSFERS = {
     "garbage": (b"\xff" * 40, {}),
     "cut short": (message(b"x" * 100, app={"k": "v"})[:-50], {}),

@@ -27,7 +27,7 @@ use super::outbox::{Answer, Outbox};
 use super::weight::{self, DeviceLoad, StreamLoad, Weight};
 use super::{AdapterContext, replies};
 use crate::device_log::{Cause, Event, Report};
-use crate::frontends::session::Inbox;
+use crate::frontends::session::{Inbox, parse_model_id};
 use crate::net::{Login, turns};
 use crate::router::DeviceSession;
 use crate::router::request::{ConnectRequest, Credentials, SessionStart};
@@ -41,8 +41,6 @@ const DEVICE_BYTES: usize = 4 * 1024;
 const REQUESTS_MAX: usize = 8192;
 /// Longest `device/module`.
 const NAME_BYTES_MAX: usize = 2 * DEVICE_ID_CHARS_MAX + 1;
-/// Longest id of a device model (Digital Twins Definition Language, "Digital Twin Model Identifier").
-const MODEL_ID_BYTES_MAX: usize = 2048;
 /// Interval for checking the credentials and the memory of the adapter.
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 /// Time limit for requests in progress when a stream ends.
@@ -250,11 +248,7 @@ impl AdapterStream {
         let identity = operation::identity(device)?;
         let hub_host = self.context.router.hub_host();
         let presented = operation::credentials(attach.credentials, &identity, hub_host)?;
-        if attach.model_id.len() > MODEL_ID_BYTES_MAX {
-            let why = format!("the model id must have at most {MODEL_ID_BYTES_MAX} bytes");
-            return Err(HubError::InvalidArgument(why).into());
-        }
-        let model_id = Some(attach.model_id).filter(|model_id| !model_id.is_empty());
+        let model_id = parse_model_id(&attach.model_id)?;
         let (requests, received) = mpsc::unbounded();
         let name: Rc<str> = device.into();
         self.devices.insert(name.clone(), Attached { requests, load: Rc::default() });

@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{AppProperty, D2cMessage};
 use ironhub_domain::ids::IdentityId;
+use ironhub_wire::mqtt::username::MODEL_ID_BYTES_MAX;
 
 use crate::router::request::Pending;
 
@@ -25,6 +26,15 @@ pub(super) const BATCHES_MAX: usize = 8;
 pub(super) fn footprint(message: &D2cMessage) -> usize {
     let entries = message.properties.len() * 2 * size_of::<AppProperty>();
     size_of::<D2cMessage>() + message.counted_size() + entries
+}
+
+/// Validates the model id that a device announces. An empty one counts as none, as in the user name of MQTT.
+pub(super) fn parse_model_id(text: &str) -> Result<Option<String>, HubError> {
+    if text.len() > MODEL_ID_BYTES_MAX {
+        let why = format!("the model id must have at most {MODEL_ID_BYTES_MAX} bytes");
+        return Err(HubError::InvalidArgument(why));
+    }
+    Ok((!text.is_empty()).then(|| text.to_owned()))
 }
 
 /// The property `to` of a C2D message whose sender has set none. It is not stored with the message.

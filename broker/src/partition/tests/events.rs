@@ -107,6 +107,14 @@ fn reads_respect_their_limits_and_can_start_at_any_event() {
 }
 
 #[test]
+fn the_model_id_of_each_event_counts_towards_the_size_of_a_read() {
+    let mut rig = Rig::new();
+    let origin = Origin { model_id: Some("m".repeat(2000)), ..origin("d1") };
+    rig.apply(&[commands::append_events(&origin, UnixMs(1000), &vec![message("a"); 100])]);
+    assert_eq!(rig.reader().read(0, 10_000, usize::MAX).unwrap().len(), 5);
+}
+
+#[test]
 fn an_empty_partition_can_be_read() {
     let rig = Rig::new();
     assert!(rig.all().is_empty());

@@ -32,7 +32,9 @@ use tokio::time::Instant;
 
 use super::link_map::LinkMap;
 use crate::device_log::{self, Client, Event, Report, close_cause};
+use crate::frontends::amqp::errors;
 use crate::frontends::amqp::reports::report_close;
+use crate::frontends::session::parse_model_id;
 use crate::net::{DeliveryTracker, Peer, RawSocket};
 use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
@@ -168,7 +170,7 @@ impl Devices {
         let link = DeviceLink::new(id, purpose, attach);
         let number = match self.find(&identity) {
             Some(number) => number,
-            None => self.open(identity, attach, credentials),
+            None => self.open(identity, read_model_id(attach)?, credentials),
         };
         let Some(device) = self.devices.get_mut(number as usize).and_then(Option::as_mut) else {
             return Err(Error::new(
@@ -187,7 +189,12 @@ impl Devices {
         Ok(())
     }
 
-    fn open(&mut self, identity: IdentityId, attach: &Attach, credentials: Credentials) -> u32 {
+    fn open(
+        &mut self,
+        identity: IdentityId,
+        model_id: Option<String>,
+        credentials: Credentials,
+    ) -> u32 {
         let free = self.devices.iter().position(Option::is_none);
         let at = free.unwrap_or_else(|| {
             if self.devices.is_empty() {
@@ -200,13 +207,11 @@ impl Devices {
         // The number of identities cannot exceed the number of links, which the AMQP engine limits.
         let number = at as u32;
         let inbox = DeviceInbox::with_number(self.wake_queue.clone(), number);
-        let model_id =
-            attach.properties.as_ref().and_then(|map| map.text("com.microsoft:model-id"));
         let request = ConnectRequest {
             identity: identity.clone(),
             credentials,
             start: SessionStart::None,
-            model_id: model_id.map(str::to_owned),
+            model_id,
             protocol: "amqp",
             sink: inbox.clone(),
         };
@@ -449,4 +454,9 @@ impl Devices {
         self.held = 0;
         self.timers.clear();
     }
+}
+
+fn read_model_id(attach: &Attach) -> Result<Option<String>, Error> {
+    let text = attach.properties.as_ref().and_then(|map| map.text("com.microsoft:model-id"));
+    parse_model_id(text.unwrap_or_default()).map_err(|error| errors::error(&error))
 }
