@@ -27,9 +27,9 @@ const BLOB: u8 = 0x60;
 /// A [`Command::Blob`] that deletes a blob, its uncommitted blocks, or a container.
 const DELETE_BLOB: u8 = 0x61;
 const PUT_DOCUMENT: u8 = 0x18;
-/// A [`Command::PutDocument`] with the list of nodes. It has the running time, without which no data expires.
-/// Or one with the layout, without which a split cannot end.
-const PUT_NODES: u8 = 0x62;
+/// A [`Command::PutDocument`] that a nearly full disk must accept. Without the running time in the list of nodes, no data expires.
+/// Without the layout, a split cannot end. Without their groups, Kafka consumers cannot read the events before these expire.
+const PUT_ESSENTIAL_DOCUMENT: u8 = 0x62;
 
 choice!(Command {
     0x02 TrimEvents(..mark),
@@ -184,12 +184,12 @@ impl TopicCommand {
 
 /// Whether an encoded command deletes data, or permits a later command to do so, such as the cursor of delivered events.
 pub fn frees_space(command: &[u8]) -> bool {
-    // TrimEvents, DeleteStream, MoveCursor, DeleteDevice, SweepC2d, PurgeC2d, DeleteModule, and the steps of a parent.
+    // TrimEvents, DeleteStream, MoveCursor, DeleteDevice, DeleteDocument, SweepC2d, PurgeC2d, DeleteModule, and the steps of a parent.
     matches!(
         command.first(),
         Some(
-            &(0x02 | 0x04 | 0x05 | 0x09 | 0x34 | 0x35 | 0x41 | 0x71
-                ..=0x73 | DELETE_BLOB | PUT_NODES)
+            &(0x02 | 0x04 | 0x05 | 0x09 | 0x19 | 0x34 | 0x35 | 0x41 | 0x71
+                ..=0x73 | DELETE_BLOB | PUT_ESSENTIAL_DOCUMENT)
         )
     )
 }
@@ -201,9 +201,10 @@ pub fn encode(command: &Command) -> Bytes {
         Command::Blob(blob) if is_deletion(&blob.action) => {
             encode_variant(DELETE_BLOB.into(), command)
         }
-        Command::PutDocument { kind: DocumentKind::Cluster | DocumentKind::Layout, .. } => {
-            encode_variant(PUT_NODES.into(), command)
-        }
+        Command::PutDocument {
+            kind: DocumentKind::Cluster | DocumentKind::Layout | DocumentKind::KafkaGroup,
+            ..
+        } => encode_variant(PUT_ESSENTIAL_DOCUMENT.into(), command),
         _ => encode_variant(command.variant(), command),
     }
 }
@@ -235,7 +236,7 @@ pub fn decode_within(buffer: &Bytes, command: &[u8]) -> Result<Command, HubError
             JobCommand::read_variant(kind.into(), content).map(|decoded| decoded.map(Command::Job))
         }
         DELETE_BLOB => Command::read_variant(BLOB.into(), content),
-        PUT_NODES => Command::read_variant(PUT_DOCUMENT.into(), content),
+        PUT_ESSENTIAL_DOCUMENT => Command::read_variant(PUT_DOCUMENT.into(), content),
         _ => Command::read_variant(kind.into(), content),
     };
     let command = command.ok_or_else(|| unreadable(&format!("unknown kind {kind:#04x}")))?;

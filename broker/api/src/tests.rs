@@ -146,6 +146,7 @@ fn only_commands_that_delete_data_free_space() {
         "DeleteStream",
         "MoveCursor",
         "DeleteDevice",
+        "DeleteDocument",
         "SweepC2d",
         "PurgeC2d",
         "DeleteModule",
@@ -161,7 +162,7 @@ fn only_commands_that_delete_data_free_space() {
 }
 
 #[test]
-fn a_full_disk_accepts_only_the_documents_with_the_running_time_and_the_layout() {
+fn a_full_disk_accepts_only_the_documents_with_the_running_time_the_layout_and_kafka_groups() {
     for kind in DocumentKind::ALL {
         let document =
             Document { id: "a".into(), etag: "b".into(), body: Bytes::new(), label: String::new() };
@@ -169,7 +170,7 @@ fn a_full_disk_accepts_only_the_documents_with_the_running_time_and_the_layout()
         let encoded = commands::encode(&command);
         assert_eq!(
             commands::frees_space(&encoded),
-            matches!(kind, DocumentKind::Cluster | DocumentKind::Layout),
+            matches!(kind, DocumentKind::Cluster | DocumentKind::Layout | DocumentKind::KafkaGroup),
             "{kind:?}"
         );
         assert_eq!(commands::decode(&encoded), Ok(command));

@@ -14,6 +14,7 @@ import uploads
 from https_device import HttpsDevice
 from hub import admin
 from mqtt import Mqtt
+from raw_kafka import Kafka
 from waiting import LIMIT, until
 
 MIB = 1024 * 1024
@@ -160,6 +161,10 @@ def test_full_disk_refuses_telemetry_before_registry_changes(new_hub, small_disk
     assert admin("/health/live")[0] == 200
     accepted = numbers(hub, device)
     assert accepted[0] == 0, "events can be read"
+    consumer = Kafka.connect(hub)
+    until(lambda: consumer.commit("billing", 1) == 0, "Kafka groups can commit")
+    assert consumer.get_commit("billing") == (1, "")
+    assert hub.registry.request("DELETE", "/kafkaGroups/billing").status == 204, "Kafka groups can be deleted"
 
     (small_disk / "filler").unlink()
     until(lambda: asyncio.run(sends(device, 1_000_000)), "the hub accepts messages again")
