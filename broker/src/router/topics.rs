@@ -12,7 +12,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{DoublingPhase, KeyHash, PerPartition};
 use ironhub_domain::topics::{
-    ChannelId, ConnectionId, ConnectionState, EndReason, Input, Login, Operation, Owner,
+    ChannelId, ConnectionId, ConnectionState, EndReason, Goodbye, Input, Login, Operation, Owner,
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -35,6 +35,11 @@ impl TopicSession {
     /// The task is woken by the next output.
     pub(crate) fn register(&self, waker: &Waker) {
         self.connection.waker.register(waker);
+    }
+
+    /// The time after which the shard regards a connection without a channel as lost.
+    pub(crate) fn patience(&self) -> Duration {
+        self.table.patience
     }
 
     /// Runs a short function on the state, and sends the resulting input to the shard.
@@ -87,6 +92,14 @@ struct Connections {
     all: HashMap<ConnectionId, Arc<TopicConnection>>,
     /// Those with input.
     ready: VecDeque<ConnectionId>,
+    /// Connections that have left `all` with an [`Input::Abort`] which the shard may not have yet.
+    aborted: Vec<(ConnectionId, Goodbye)>,
+}
+
+impl Connections {
+    fn is_empty(&self) -> bool {
+        self.all.is_empty() && self.aborted.is_empty()
+    }
 }
 
 #[derive(Default)]
@@ -158,7 +171,7 @@ impl ChannelTable {
         let (channel, state) = (self.channel(partition), self.leader.state());
         let mut last_contact = Instant::now();
         loop {
-            while channel.connections.lock().all.is_empty() {
+            while channel.connections.lock().is_empty() {
                 channel.wake.notified().await;
                 last_contact = Instant::now();
             }
@@ -215,6 +228,7 @@ impl ChannelTable {
                 channel.wake.notified().await;
             } else {
                 self.leader.call(SendInputs { partition, channel: id, number, inputs }).await?;
+                channel.connections.lock().aborted.clear();
                 number += 1;
             }
         }
@@ -238,7 +252,9 @@ impl ChannelTable {
 
 impl Channel {
     fn take_inputs(&self) -> Vec<(ConnectionId, Input)> {
-        let (mut connections, mut inputs, mut bytes) = (self.connections.lock(), Vec::new(), 0);
+        let (mut connections, mut bytes) = (self.connections.lock(), 0);
+        let repeated = connections.aborted.iter().map(|&(id, goodbye)| (id, Input::Abort(goodbye)));
+        let mut inputs = Vec::from_iter(repeated);
         while let Some(id) = connections.ready.pop_front_if(|_| bytes < REQUEST_BYTES) {
             let Some(input) = connections
                 .all
@@ -247,8 +263,9 @@ impl Channel {
             else {
                 continue;
             };
-            if let Input::Abort(_) = input {
+            if let Input::Abort(goodbye) = input {
                 connections.all.remove(&id);
+                connections.aborted.push((id, goodbye));
             }
             bytes += size_of_input(&input);
             inputs.push((id, input));

@@ -4,7 +4,7 @@ import pytest
 
 from free_topics import allow, call, revoke
 from monitoring import metric
-from raw_mqtt5 import PUBLISH
+from raw_mqtt5 import PUBLISH, PUBREC
 from topic_site import HASH, PERSISTENT, Site, both_versions, topics_of
 from waiting import until
 
@@ -170,6 +170,30 @@ def test_a_revoked_rule_ends_subscriptions_queued_messages_and_wills(hub, site, 
     online.close()
     until(lambda: (site.count_drops() - site.earlier_drops)["not_allowed"] == 2, "the drops of a message and a will")
     check_nothing_published(site, other)
+
+
+def test_a_device_keeps_its_connection_when_its_last_rule_is_revoked(hub, site, other, device):
+    allow(hub, "devices", "a")
+    client = site.connect_device(device, will={"topic": "a"}, **PERSISTENT).subscribe("a")
+    revoke(hub, "devices")
+    device.until_logged("topic_not_allowed", None)
+    client.publish("a", expect=0x87)
+    client.publish(device.topic)
+    client.close()
+    until(lambda: list(site.sessions()) == ["other"], lambda: f"the end of its session in {site.sessions()}")
+    check_nothing_published(site, other)
+
+
+def test_a_refused_repetition_with_qos_2_frees_its_packet_id(site, other):
+    client = site.connect("writer", **PERSISTENT)
+    number = client.send_publish("a", qos=2)
+    assert client.take_ack(PUBREC, number) == 0
+    client.close()
+    site.restrict("b")
+    client = site.connect("writer", **PERSISTENT)
+    client.publish("a", qos=2, repeats=number, expect=0x87)
+    client.publish("b", qos=2, repeats=number)
+    assert topics_of([other.next(), other.next()]) == ["a", "b"]
 
 
 @both_versions

@@ -234,8 +234,12 @@ impl Packets<'_> {
         let stays = self.device.is_none() || self.version() == Version::V5 && !is_above_maximum_qos;
         let Some(code) = cause.refusal_code().filter(|_| stays) else { return Err(cause) };
         reports::record_message(&cause, code, self.key(), self.topics.client());
-        if let Some(ack) = ack {
-            self.acknowledge(Ack { code, ..ack }, None);
+        let Some(ack) = ack.map(|ack| Ack { code, ..ack }) else { return Ok(()) };
+        // No PUBREL follows (MQTT 5 4.3.3), but the hub may have accepted this message on an earlier connection.
+        let frees_id = ack.kind == AckKind::Pubrec && self.version() == Version::V5;
+        match self.topics.open.as_mut().filter(|_| frees_id).map(|topics| topics.release(ack.id)) {
+            Some(count) => self.acknowledge_at(ack, count),
+            None => self.acknowledge(ack, None),
         }
         Ok(())
     }

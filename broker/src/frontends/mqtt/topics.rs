@@ -86,9 +86,11 @@ impl FreeTopics {
         will: Option<&packet::Will<'_>>,
     ) -> Result<bool, Cause> {
         let open = self.begin(claim, terms, is_clean, will)?;
+        // Later, the shard may have published the will, and would take a repeated connect for a new one.
+        let limit = CONNECT_TIME.min(open.session.patience());
         let outcome =
             open.wait_for(|state| state.session_present().map(Ok).or(state.end_reason().map(Err)));
-        timeout(CONNECT_TIME, outcome).await.unwrap_or(Err(EndReason::Lost)).map_err(Cause::Topics)
+        timeout(limit, outcome).await.unwrap_or(Err(EndReason::Lost)).map_err(Cause::Topics)
     }
 
     fn begin(
@@ -258,8 +260,7 @@ impl OpenTopics {
     /// Returns `None` if there is nothing to wait for.
     pub(super) fn take_ack(&mut self, Ack { kind, id, code }: Ack) -> Result<Option<u64>, Cause> {
         if kind == AckKind::Pubrel {
-            self.unreleased.remove(&id);
-            return Ok(Some(self.submit(Operation::Release(id.get()))));
+            return Ok(Some(self.release(id)));
         }
         let qos = if kind == AckKind::Puback { Qos::AtLeastOnce } else { Qos::ExactlyOnce };
         self.session.update(|state| match state.find_progress(id.get()) {
@@ -278,6 +279,12 @@ impl OpenTopics {
                 Ok(None)
             }
         })
+    }
+
+    /// Makes the next message with this id and QoS 2 count as a new one.
+    pub(super) fn release(&mut self, id: PacketId) -> u64 {
+        self.unreleased.remove(&id);
+        self.submit(Operation::Release(id.get()))
     }
 
     fn submit(&self, operation: Operation) -> u64 {

@@ -85,10 +85,7 @@ impl Leader {
         &self,
         read: impl Future<Output = Result<T, HubError>>,
     ) -> Result<T, HubError> {
-        // With a full disk they stay where they are.
-        if !self.facts().topic_access.load().has_rules()
-            || self.facts().condition.disk.check_telemetry().is_err()
-        {
+        if !self.facts().topic_access.load().has_rules() {
             return read.await;
         }
         let id = rand::random();
@@ -102,7 +99,9 @@ impl Leader {
         });
         let flushed = join_all(Vec::from_iter(flushes)).await;
         let paused = Vec::from_iter(flushed.iter().flatten().flatten().copied());
-        let error = flushed.into_iter().find_map(Result::err);
+        // A full disk stops the outboxes of its node, and must not prevent a backup.
+        let is_disk_full = self.facts().condition.disk.check_telemetry().is_err();
+        let error = flushed.into_iter().find_map(Result::err).filter(|_| !is_disk_full);
         let result = match error {
             Some(error) => Err(error),
             None => read.await,

@@ -363,5 +363,8 @@ impl Session {
         self.suspend_deliveries(context);
         self.rejoin_groups(context);
         self.store(context);
+        if self.grants.is_empty() {
+            self.request_review(context);
+        }
     }
 }

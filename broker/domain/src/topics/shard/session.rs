@@ -232,7 +232,8 @@ impl Session {
                     origin.as_ref().is_some_and(|origin| origin.generation == account.generation);
                 (is_same, *credential == account.credential())
             }),
-            _ => (!grants.is_empty(), true),
+            // A device also uses its connection for the topics of the hub, so its session ends only afterwards.
+            _ => (!grants.is_empty() || self.record.connection.is_some(), true),
         };
         if !exists || !has_credential {
             self.set_will(None, context);
