@@ -182,7 +182,7 @@ pub struct WebhookSettings {
     /// Maximum delay between retries [default: 3m]
     #[arg(long, alias = "pause-max", value_name = "DURATION", value_parser = parse_seconds)]
     pub max_retry_delay: Option<u64>,
-    /// Endpoint for undeliverable messages [default: drop them]
+    /// Endpoint for undeliverable messages [default: drop them, or ENDPOINT-dead-letters for PostgreSQL]
     #[arg(long, value_name = "NAME")]
     pub dead_letters: Option<String>,
 }

@@ -68,7 +68,7 @@ pub struct ResetArgs {
     /// Next event to read: earliest, latest or time:RFC3339; with --partition also sequence:N
     #[arg(long, value_name = "POSITION")]
     pub to: String,
-    /// Event log: events, or the name of an endpoint. With it, the group may be new [default: all logs of the group]
+    /// Event log: events for the built-in topic, or the name of an endpoint. With it, the group may be new [default: all logs of the group]
     #[arg(long, value_name = "NAME")]
     pub log: Option<String>,
     /// Partition to change [default: all]

@@ -71,7 +71,7 @@ pub struct ChangeArgs {
     /// Header to remove; can be repeated
     #[arg(long, value_name = "NAME")]
     pub no_header: Vec<String>,
-    /// Remove the endpoint for undeliverable messages
+    /// Remove the endpoint for undeliverable messages. PostgreSQL endpoints always have one, and return to their default
     #[arg(long, conflicts_with = "dead_letters")]
     pub no_dead_letters: bool,
     /// Container of a storage endpoint in the hub's own storage

@@ -75,7 +75,7 @@ impl Postgres {
         }
         match self.password.as_deref() {
             Some(MASKED) => {
-                Err("password is masked, but the hub has none for this URL; send the password")
+                Err("the hub keeps a password only for the same URL; send the password again")
             }
             Some(password) if password.len() > WEBHOOK_URL_BYTES_MAX => Err("password is too long"),
             _ => Ok(()),
@@ -125,7 +125,10 @@ impl DatabaseUrl {
         let (login, place) = rest.rsplit_once('@').ok_or(URL_FORM)?;
         let (user, password) = login.split_once(':').unwrap_or((login, ""));
         let url = format!("{scheme}://{user}@{place}");
-        Self::parse(&url)?;
+        // People also encode the colon, and the password would then be shown as a part of the user.
+        if Self::parse(&url)?.user.contains(':') {
+            return Err("must have a colon between the user and the password, not %3A");
+        }
         Ok((url, Some(decode(password)?).filter(|password| !password.is_empty())))
     }
 
@@ -192,6 +195,7 @@ mod tests {
                 Some(("postgresql://u@[::1]:1/d?sslmode=disable", Some("a @/?:b"))),
             ),
             ("postgres://u@server@h/d", Some(("postgres://u@server@h/d", None))),
+            ("postgres://u%3Asecret@h/d", None),
             ("postgres://u@h/d?password=secret", None),
             ("postgres://u@h/d&password=secret", None),
             ("postgres://h/d?password=a@b/c", None),
