@@ -265,6 +265,18 @@ def test_a_group_keeps_the_messages_of_a_lost_member(site):
     site.until_dropped()
 
 
+@both_versions
+def test_a_group_gets_back_what_a_member_had_when_it_unsubscribed(site, version):
+    leaving = site.connect(version=version).subscribe("$share/g/jobs")
+    site.connect().publish_all([("jobs", 1), ("jobs", "end")])
+    leaving.take(PUBLISH), leaving.take(PUBLISH)
+    other = site.connect(version=version).subscribe("$share/g/jobs")
+    leaving.unsubscribe("$share/g/jobs")
+    leaving.disconnect()
+    assert numbers_of(other.read_until()) == [1]
+    site.until_dropped()
+
+
 def test_routed_messages_of_all_clients_of_an_account_can_be_traced(hub, site):
     put(hub, {"routes": [route("r", "MqttBrokerMessages", "events")]})
     for number in range(8):

@@ -45,7 +45,8 @@ message!(Forward { 1 source, 2 destination, 3 splits, 4 envelopes, 5 held, 6 ter
 message!(Envelope { 1 serial, 2 to, 3 content, 4 lane });
 choice!(EnvelopeContent {
     1 Published { 1 message, 2 owner }, 2 Join { 1 filter, 2 member, 3 connection, 4 window, 5 owner }, 3 Leave { 1 filter, 2 member },
-    4 Assign { 1 session, 2 connection, 3 lock, 4 message }, 5 Settle(..lock)
+    4 Assign { 1 session, 2 connection, 3 lock, 4 message }, 5 Settle(..lock),
+    6 Return { 1 group, 2 message }
 });
 message!(MemberAddress { 1 place, 2 session, 3 subscription });
 message!(GroupLock { 1 place, 2 group, 3 message, 4 subscription });

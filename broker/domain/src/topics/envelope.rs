@@ -40,6 +40,8 @@ pub enum EnvelopeContent {
     Assign { session: Serial, connection: Serial, lock: GroupLock, message: Arc<TopicMessage> },
     /// To a group: no other member must get this message.
     Settle(GroupLock),
+    /// To a group: a former member has settled this message, but its session has ended without an acknowledgement.
+    Return { group: Serial, message: Arc<TopicMessage> },
 }
 
 /// The hash of the owner of a sender. Envelopes keep their order only within a lane, so that one with many receivers does not hold up
@@ -58,7 +60,7 @@ impl EnvelopeContent {
     pub fn size(&self) -> usize {
         64 + match self {
             Self::Published { message, owner, .. } => message.size() + owner.len(),
-            Self::Assign { message, .. } => message.size(),
+            Self::Assign { message, .. } | Self::Return { message, .. } => message.size(),
             Self::Join { filter, owner, .. } => filter.len() + owner.len(),
             Self::Leave { filter, .. } => filter.len(),
             Self::Settle(_) => 0,

@@ -2,6 +2,7 @@
 
 mod disk;
 mod fairness;
+mod groups;
 mod limits;
 mod names;
 mod passwords;

@@ -51,7 +51,7 @@ impl Session {
         {
             self.drop_entry(oldest, DropReason::QueueFull, context);
         }
-        if self.attachment.is_some() && self.queue.has_window(1) || self.members.is_some() {
+        if self.attachment.is_some() && self.queue.has_window() || self.members.is_some() {
             self.wake(context);
         }
     }
@@ -101,7 +101,7 @@ impl Session {
         let end = context.changes.cost + TURN_COST;
         // Ids are assigned in a cycle, so only the oldest one can be in the way.
         let mut oldest_id = None;
-        while self.queue.has_window(1)
+        while self.queue.has_window()
             && context.has_flight_room(self.queue.in_flight().len())
             && let Some(qos) = self.queue.waiting().front().map(|next| next.qos)
         {
@@ -277,7 +277,7 @@ impl Session {
             self.queue
                 .remove(message)
                 .into_iter()
-                .for_each(|sent| self.abandon(sent.entry, context));
+                .for_each(|sent| self.abandon(sent.entry, sent.record.is_settled, context));
         }
         self.remove_obsolete(context);
     }
@@ -300,12 +300,12 @@ impl Session {
         let obsolete = queue.extract_waiting(|entry| self.is_obsolete(entry));
         context.changes.cost += queue.len();
         self.queue = queue;
-        obsolete.into_iter().for_each(|entry| self.abandon(entry, context));
+        obsolete.into_iter().for_each(|entry| self.abandon(entry, false, context));
     }
 
-    fn abandon(&mut self, entry: Entry, context: &mut Context) {
-        // A group assigns its message again.
-        if entry.lock().is_none() {
+    fn abandon(&mut self, entry: Entry, is_settled: bool, context: &mut Context) {
+        // Otherwise, the group assigns its message again.
+        if entry.lock().is_none() || is_settled {
             context.changes.count_drop(DropReason::Offline);
         }
         self.release(entry, context);

@@ -18,12 +18,16 @@ use super::{Context, TopicShard};
 use crate::HubError;
 use crate::topics::limits::MEMBER_WINDOW_MAX;
 use crate::topics::{
-    EnvelopeContent, GroupLock, InFlightRecord, MemberAddress, MemberRecord, Owner, Serial,
-    SessionKey, TopicMessage, TopicRow, name,
+    DropReason, EnvelopeContent, GroupLock, InFlightRecord, MemberAddress, MemberRecord, Owner,
+    Qos, Receiver, Serial, SessionKey, TopicMessage, TopicRow, name,
 };
 
 /// The size of the messages of a member at which it gets no further one.
 const MEMBER_BYTES_MAX: usize = 512 << 10;
+/// The messages in flight that the connected members share equally, so that those that hang cannot take the room of the others.
+const SHARED_WINDOW: usize = 4096;
+/// The limit of the messages in flight. Members can hang with the larger share that they had before others joined.
+const IN_FLIGHT_MAX: usize = 2 * SHARED_WINDOW;
 
 struct Member {
     record: MemberRecord,
@@ -85,7 +89,8 @@ impl Members {
         };
         member.messages = member.messages.saturating_add_signed(sign);
         member.bytes = member.bytes.saturating_add_signed(sign * entry.message.size as isize);
-        if member.messages < member.record.window.into() && member.bytes < MEMBER_BYTES_MAX {
+        let window = SHARED_WINDOW.div_ceil(self.online.max(1)).min(member.record.window.into());
+        if member.messages < window && member.bytes < MEMBER_BYTES_MAX {
             self.available.insert(record.member);
         } else {
             self.available.remove(&record.member);
@@ -132,6 +137,16 @@ impl TopicShard {
         session.wake(&mut self.context);
     }
 
+    /// The message waits again, behind the others.
+    pub(super) fn take_return(&mut self, group: Serial, message: Arc<TopicMessage>) {
+        if self.sessions.get(&group).is_some_and(|session| session.members.is_some()) {
+            let (qos, retain) = (message.qos, message.retain);
+            self.enqueue(message, vec![Receiver { session: group, qos, retain, details: None }]);
+        } else {
+            self.context.changes.count_drop(DropReason::SessionEnded);
+        }
+    }
+
     pub(super) fn take_settlement(&mut self, lock: GroupLock) {
         if let Some(group) = self.sessions.get_mut(&lock.group)
             && let Some(entry) = group.take_assigned(lock.message, &mut self.context)
@@ -162,7 +177,8 @@ impl Session {
         {
             let orphan = members.orphans.first().copied();
             if orphan.is_none()
-                && (self.queue.waiting().is_empty() || !self.queue.has_window(4 * members.online))
+                && (self.queue.waiting().is_empty()
+                    || self.queue.in_flight().len() >= IN_FLIGHT_MAX)
             {
                 break;
             } else if context.changes.cost >= end {
@@ -265,6 +281,27 @@ impl Session {
             &mut context.changes,
         );
         self.store(context);
+    }
+
+    /// For the end of the session. Returns the messages with QoS 1 that it has kept after leaving their groups (MQTT 5.0 §4.8.2).
+    pub(super) fn return_group_messages(&mut self, context: &mut Context) {
+        for serial in self.queue.select(|sent| sent.entry.qos == Qos::AtLeastOnce) {
+            if let Some(entry) = self.queue.get(serial)
+                && let Some(lock) = entry.lock()
+                && context.has_outbox_room(&self.quota)
+                && let Ok(message) = entry.message.load(&*context.host, &mut context.changes.cost)
+                && let Some(sent) = self.queue.remove(serial)
+            {
+                let content = EnvelopeContent::Return { group: lock.group, message };
+                context.outbox.push(
+                    Some(lock.place),
+                    content,
+                    self.quota.lane,
+                    &mut context.changes,
+                );
+                context.messages.release(sent.entry, &mut context.changes);
+            }
+        }
     }
 
     /// Settles messages in flight, which this session then delivers like its own.

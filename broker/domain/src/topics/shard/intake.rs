@@ -121,6 +121,7 @@ impl TopicShard {
                 self.take_assignment(session, connection, lock, message)
             }
             EnvelopeContent::Settle(lock) => self.take_settlement(lock),
+            EnvelopeContent::Return { group, message } => self.take_return(group, message),
         }
         *self.incoming[0].costs.entry(lane).or_default() +=
             self.context.changes.cost.saturating_sub(uncounted);

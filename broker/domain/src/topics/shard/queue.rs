@@ -67,9 +67,9 @@ impl Queue {
         selected
     }
 
-    /// Whether a further message may be in flight to this number of clients.
-    pub(super) fn has_window(&self, clients: usize) -> bool {
-        self.in_flight.len() < WINDOW_MESSAGES && self.in_flight_bytes < clients * WINDOW_BYTES
+    /// Whether a further message may be in flight to a client.
+    pub(super) fn has_window(&self) -> bool {
+        self.in_flight.len() < WINDOW_MESSAGES && self.in_flight_bytes < WINDOW_BYTES
     }
 
     pub(super) fn in_flight(&self) -> &VecDeque<InFlight> {

@@ -327,6 +327,7 @@ impl Session {
         self.publish_will(context);
         self.refuse_successor(context);
         self.discard_subscriptions(context);
+        self.return_group_messages(context);
         self.cancel_timer(context);
         for entry in self.queue.into_entries() {
             if self.record.key.owner != Owner::Watch {

@@ -1,0 +1,70 @@
+//! Shared subscriptions whose members hang or leave.
+
+use std::collections::BTreeMap;
+
+use ironhub_domain::topics::*;
+
+use crate::single_shard::SingleShard;
+use crate::values::{login, subscribe};
+
+const FILTER: &str = "$share/g/t";
+
+/// Has a session that ends with its connection.
+fn add_member(hub: &mut SingleShard, id: usize) -> usize {
+    let login = login("a", &id.to_string());
+    hub.add_subscriber(Login { expiry_seconds: 0, receive_maximum: u16::MAX, ..login }, FILTER)
+}
+
+fn unsubscribe(hub: &mut SingleShard, client: usize) {
+    assert!(hub.execute(client, Operation::Unsubscribe(vec![FILTER.into()])).is_some());
+}
+
+#[test]
+fn members_that_hang_do_not_stop_the_others() {
+    for (before, after) in [(16, 0), (0, 40), (16, 16)] {
+        let mut hub = SingleShard::new();
+        let mut members = Vec::from_iter((0..before).map(|id| add_member(&mut hub, id)));
+        assert!((0..256 * before).all(|number| hub.publish("t", number, 0)));
+        members.extend((before..=before + after).map(|id| add_member(&mut hub, id)));
+        let healthy = members[before + after];
+        assert!((0..5000).all(|number| hub.publish("t", number, 0)));
+        assert_eq!(hub.receive(healthy).last(), Some(&4999), "{before} and {after} hang");
+    }
+}
+
+#[test]
+fn the_others_get_what_a_member_has_not_acknowledged_after_its_unsubscribe() {
+    for (acknowledges, expected) in [(true, &[][..]), (false, &[1, 2])] {
+        let mut hub = SingleShard::new();
+        let first = add_member(&mut hub, 0);
+        assert!(hub.publish("t", 1, 0) && hub.publish("t", 2, 0));
+        let second = add_member(&mut hub, 1);
+        unsubscribe(&mut hub, first);
+        if acknowledges {
+            assert_eq!(hub.receive(first), [1, 2]);
+        }
+        hub.disconnect(first);
+        assert_eq!(hub.receive(second), expected);
+        assert!(hub.drops.is_empty());
+    }
+}
+
+#[test]
+fn the_unacknowledged_messages_of_the_last_member_are_counted() {
+    let mut hub = SingleShard::new();
+    let member = add_member(&mut hub, 0);
+    assert!(hub.publish("t", 1, 0));
+    unsubscribe(&mut hub, member);
+    hub.disconnect(member);
+    assert_eq!(hub.drops, BTreeMap::from([(DropReason::SessionEnded, 1)]));
+}
+
+#[test]
+fn a_message_with_qos_0_that_is_lost_with_its_member_is_counted() {
+    let mut hub = SingleShard::new();
+    let member = hub.connect(login("a", "1"));
+    hub.execute(member, subscribe(FILTER, Qos::AtMostOnce));
+    assert!(hub.publish("t", 1, 0));
+    hub.reload();
+    assert_eq!(hub.drops, BTreeMap::from([(DropReason::Offline, 1)]));
+}
