@@ -55,7 +55,7 @@ def to_number(code):
 
 class TopicClient:
     """One connection of paho, with `version` 3 (MQTT 3.1.1) or 5. It does not reconnect. `will` is (topic, payload, QoS,
-    retain). Properties have the names of paho, such as `SessionExpiryInterval`."""
+    retain). Properties have the names of paho, such as `SessionExpiryInterval`. `websocket` can be a path."""
 
     def __init__(
         self, hub, user, client_id="", version=5, clean=True, password=PASSWORD, will=None, websocket=False, **values
@@ -68,7 +68,7 @@ class TopicClient:
             transport="websockets" if websocket else "tcp",
             reconnect_on_failure=False,
         )
-        client.ws_set_options(path="/$iothub/websocket")
+        client.ws_set_options(path=websocket if isinstance(websocket, str) else "/$iothub/websocket")
         client.tls_set(hub.ca)
         client.username_pw_set(user, password)
         if will:

@@ -68,4 +68,9 @@ impl MqttContext {
             is_plain_local: config.listeners.is_mqtt_local(),
         })
     }
+
+    /// Whether a rule allows any free topic.
+    pub(crate) fn has_free_topics(&self) -> bool {
+        self.router.topic_access().has_rules()
+    }
 }

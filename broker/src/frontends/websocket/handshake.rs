@@ -76,8 +76,10 @@ pub fn is_endpoint(path: &str) -> bool {
 
 /// Returns the response with status 101 and the subprotocol, or a refusal. The hub supports no extensions, and ignores
 /// `Host` and `Origin`, because clients send their credentials later.
-pub fn answer<B>(request: &Request<B>) -> (Reply, Option<Subprotocol>) {
-    match negotiate(request) {
+///
+/// Each broker has another usual path, so a hub with free topics accepts MQTT at all paths that do not start with `/$`.
+pub fn answer<B>(request: &Request<B>, has_free_topics: bool) -> (Reply, Option<Subprotocol>) {
+    match negotiate(request, has_free_topics) {
         Ok((reply, subprotocol)) => (reply, Some(subprotocol)),
         Err(refusal) => {
             tracing::debug!(reason = %refusal, "WebSocket handshake refused");
@@ -92,10 +94,17 @@ pub fn answer<B>(request: &Request<B>) -> (Reply, Option<Subprotocol>) {
     }
 }
 
-fn negotiate<B>(request: &Request<B>) -> Result<(Reply, Subprotocol), Refusal> {
+fn negotiate<B>(
+    request: &Request<B>,
+    has_free_topics: bool,
+) -> Result<(Reply, Subprotocol), Refusal> {
     let headers = request.headers();
     let path = request.uri().path();
-    if !is_endpoint(path) && !PROVISIONING_PATHS.contains(&path) {
+    let is_free = has_free_topics
+        && !path.starts_with("/$")
+        && lists(headers, SEC_WEBSOCKET_PROTOCOL).find_map(Subprotocol::parse)
+            == Some(Subprotocol::Mqtt);
+    if !is_endpoint(path) && !PROVISIONING_PATHS.contains(&path) && !is_free {
         return Err(RouteError::unknown(path).into());
     }
     if request.method() != Method::GET {

@@ -39,7 +39,7 @@ impl UpgradeHandler for WebSockets {
     }
 
     fn upgrade(&self, request: &Request<Incoming>) -> (Reply, Option<Serve>) {
-        let (reply, subprotocol) = handshake::answer(request);
+        let (reply, subprotocol) = handshake::answer(request, self.mqtt.has_free_topics());
         let label = subprotocol.map_or("websocket", Subprotocol::label);
         count_response(label, reply.status().as_u16());
         (reply, subprotocol.map(|subprotocol| self.server(subprotocol)))

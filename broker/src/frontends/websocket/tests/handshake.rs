@@ -27,7 +27,7 @@ fn with(line: &str, instead: &str) -> String {
 }
 
 fn accepted(text: &str, subprotocol: Subprotocol, spelled: &str) {
-    let (reply, found) = answer(&request(text));
+    let (reply, found) = answer(&request(text), false);
     assert_eq!(found, Some(subprotocol), "{text}");
     assert_eq!(reply.status(), 101, "{text}");
     let headers = reply.headers();
@@ -40,7 +40,7 @@ fn accepted(text: &str, subprotocol: Subprotocol, spelled: &str) {
 }
 
 fn refused(text: &str, status: u16) {
-    let (reply, found) = answer(&request(text));
+    let (reply, found) = answer(&request(text), false);
     assert_eq!((reply.status().as_u16(), found), (status, None), "{text}");
     assert_eq!(reply.headers().contains_key("sec-websocket-version"), status == 426, "{text}");
 }
@@ -100,6 +100,16 @@ fn accepts_all_forms_of_both_endpoints() {
 }
 
 #[test]
+fn free_topics_open_other_paths_only_for_mqtt() {
+    for (path, subprotocol, status) in
+        [("/ws", "mqtt", 101), ("/ws", "amqp", 404), ("/$iothub/ws", "mqtt", 404)]
+    {
+        let text = with("/$iothub/websocket", path).replace("mqtt", subprotocol);
+        assert_eq!(answer(&request(&text), true).0.status(), status, "{text}");
+    }
+}
+
+#[test]
 fn refuses_invalid_handshakes_with_a_reason() {
     refused(&with("GET", "POST"), 405);
     refused(&with("upgrade: websocket\n", ""), 426);
@@ -122,7 +132,7 @@ fn accepts_only_http_1_1() {
     for version in [http::Version::HTTP_10, http::Version::HTTP_2] {
         let mut request = request(GOOD);
         *request.version_mut() = version;
-        let (reply, found) = answer(&request);
+        let (reply, found) = answer(&request, false);
         assert_eq!((reply.status().as_u16(), found), (400, None), "{version:?}");
     }
 }
