@@ -103,6 +103,7 @@ nav:
           - operations/runbooks/no-spare-room.md
           - operations/runbooks/too-few-partitions.md
           - operations/runbooks/topic-messages-dropped.md
+          - operations/runbooks/retained-limit.md
           - operations/runbooks/topics-stalled.md
           - operations/runbooks/doubling-slow.md
           - operations/runbooks/upgrade-not-finalized.md

@@ -280,6 +280,14 @@ FIRING = [
         ],
     ),
     ("IronhubTopicMessagesDropped", [('ironhub_topics_dropped_total{reason="partition_full"}', "0+6x60", "0x60")]),
+    (
+        "IronhubRetainedLimit",
+        [
+            ('ironhub_mqtt_refused_publishes_total{reason="quota"}', "0+6x60", "5x60"),
+            ('ironhub_mqtt_refused_publishes_total{reason="not_allowed"}', "0x60", "0+6x60"),
+        ],
+    ),
+    ("IronhubRetainedLimit", [('ironhub_topics_dropped_total{reason="retained_full"}', "0+6x60", "0x60")]),
     ("IronhubTopicsStalled", [("ironhub_topics_stalled_partitions", "1x60", "0x28 1x2 0x30")]),
     (
         "IronhubProvisioningFailing",

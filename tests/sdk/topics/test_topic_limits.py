@@ -3,6 +3,7 @@
 import pytest
 
 from free_topics import allow, call
+from monitoring import problems
 from raw_mqtt5 import NO_LOCAL, PUBCOMP, PUBLISH
 from topic_site import PERSISTENT, Site, both_versions, numbers_of
 from transfers import cli
@@ -95,6 +96,7 @@ def test_retained_messages(hub, site, setting, value, code_of_others):
     for topic, code in ("a", 0), ("b", 0), ("c", 0x97), ("a", 0):
         client.publish(topic, payload, retain=True, expect=code)
     site.until_logged("message_refused", "limit_exceeded", '"c"')
+    until(lambda: problems(hub, "RetainedLimit"), "the problem")
     site.connect(will={"topic": "c", "payload": payload, "retain": True}, expect=0x97)
     Site(hub).connect().publish("d", payload, retain=True, expect=code_of_others)
     client.publish("c", payload)

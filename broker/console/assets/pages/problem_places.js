@@ -22,6 +22,7 @@ const PLACES = {
   EndpointPaused: endpoint,
   MessagesDropped: endpoint,
   TopicMessagesDropped: () => ["drops", address("topics", { tab: "refusals" })],
+  RetainedLimit: () => ["refusals", address("topics", { tab: "refusals" })],
   LoginsRefused: troubles,
   TelemetryRefused: troubles,
   DevicesRateLimited: () => ["senders", address("devices", { tab: "senders" })],

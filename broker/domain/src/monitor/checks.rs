@@ -272,6 +272,16 @@ pub(super) const CHECKS: &[Check] = &[
         })
     })
     .keep(600),
+    check("RetainedLimit", "Delete retained messages, or raise their limits.", |window| {
+        let has_risen =
+            |counter, reason| window.increases_by(counter, "reason").contains_key(reason);
+        when(
+            has_risen("ironhub_mqtt_refused_publishes_total", "quota")
+                || has_risen("ironhub_topics_dropped_total", "retained_full"),
+            "Retained messages were refused at a limit".into(),
+        )
+    })
+    .keep(600),
     check("TopicsStalled", "Look for a partition without a leader, or a full disk.", |window| {
         above(
             window,

@@ -41,6 +41,7 @@ const CAUSES: &[(&str, &str)] = &[
     ("TelemetryRefused", "ironhub_d2c_refused_total{error=\"busy\"} N"),
     ("MessagesDropped", "ironhub_routing_dropped_total{endpoint=\"alerts\"} N"),
     ("TopicMessagesDropped", "ironhub_topics_dropped_total{reason=\"queue_full\"} N"),
+    ("RetainedLimit", "ironhub_mqtt_refused_publishes_total{reason=\"quota\"} N"),
     ("TopicsStalled", "ironhub_topics_stalled_partitions 1"),
     ("ProvisioningFailing", "ironhub_provisioning_requests_total{result=\"no_hub\"} N"),
 ];

@@ -297,6 +297,15 @@ groups:
           summary: Messages for subscribers of {{ $labels.job }} were dropped ({{ $labels.reason }})
           description: A subscriber of free topics is offline or too slow.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/topic-messages-dropped.md
+      - alert: IronhubRetainedLimit
+        expr: |
+          sum by (job) (increase(ironhub_mqtt_refused_publishes_total{reason="quota"}[10m])) > 0
+          or sum by (job) (increase(ironhub_topics_dropped_total{reason="retained_full"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has refused retained messages at a limit"
+          description: Clients with MQTT 3.1.1 do not notice this, and subscribers do not get the messages.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/retained-limit.md
       - alert: IronhubTopicsStalled
         # The range bridges a change of a leader.
         expr: sum by (job) (max_over_time(ironhub_topics_stalled_partitions[1m])) > 0
