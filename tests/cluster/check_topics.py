@@ -8,8 +8,8 @@ from posixpath import dirname
 from check_sessions import select, shorten
 from history import OK
 
-# The counts that a campaign needs for every ten faults, so that idle clients fail it. All but the last are kinds of subscriptions.
-MINIMUM = {"online": 30, "offline": 30, "shared": 20, "new": 2, "wills": 4, "retained": 1}
+# The counts that a campaign needs for every ten faults, so that idle clients fail it. All but the last two are kinds of subscriptions.
+MINIMUM = {"online": 30, "offline": 30, "shared": 20, "new": 2, "wills": 4, "retained": 1, "cuts": 1}
 
 
 def check_subscription(subscription, sent, arrivals, is_complete):
@@ -75,6 +75,19 @@ def check_retained(sessions, requests):
     return shorten(problems), count
 
 
+def check_early_wills(sessions, requests):
+    """A will is not published while its client is connected to a node that runs and has contact with the majority."""
+    problems, wills, arrivals = [], select(requests, "topic-will"), {}
+    for note in sorted((one for one in requests if one["op"] == "topic-message"), key=lambda one: one["t"]):
+        arrivals.setdefault(note["value"][0], note["t"])
+    cuts = select(requests, "topic-cut")
+    for topic, (cut,) in cuts.items():
+        arrival = arrivals.get(topic, cut["t"])
+        if arrival < cut["t"] and not sessions.is_out(cut["value"], wills[topic][0]["t"], arrival):
+            problems.append(f"{topic} arrived while its client was connected, {sessions.describe(arrival)}")
+    return shorten(problems), len(cuts)
+
+
 def check_clients(sessions, requests):
     """No client has reported an error, and a node that runs and has contact with the majority has disconnected none."""
     errors = [(one, one["value"]) for one in requests if one["op"] == "topic-error"]
@@ -91,10 +104,11 @@ def check_topics(sessions, requests, minimum=MINIMUM):
     requests = [one for one in requests if one["op"].startswith("topic-")]
     problems, counts = check_messages(sessions, requests)
     stale, counts["retained"] = check_retained(sessions, requests)
+    early, counts["cuts"] = check_early_wills(sessions, requests)
     factor = max(1, len(sessions.faults) // 10)
     idle = [
         f'free topics: only {counts[kind]} messages of the kind "{kind}" were checked; {count * factor} are required'
         for kind, count in minimum.items()
         if counts[kind] < count * factor
     ]
-    return problems + stale + check_clients(sessions, requests) + idle, dict(counts)
+    return problems + stale + early + check_clients(sessions, requests) + idle, dict(counts)

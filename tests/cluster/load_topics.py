@@ -19,7 +19,7 @@ from load import Load
 from load_fleet import ROLL_CALL_SECONDS
 from mqtt import PINGRESP, PUBLISH, packet, text
 from streams import abort
-from topic_client import V5, V311, Nodes, Session
+from topic_client import ROAM_SECONDS, V5, V311, Nodes, Session
 
 # The seconds between the rounds of a client.
 INTERVAL = 2
@@ -101,10 +101,15 @@ class Topics:
         client_id = f"will{level}-{self.load.run}" if is_persistent else f"will-{next(self.numbers)}"
         topic = f"{self.root}/wills/{client_id}"
         number, request = self.begin("topic-will", topic, 2)
-        connection = await self.nodes.connect(client_id, level, clean=not is_persistent, will=(topic, number))
+        node = random.randint(1, len(self.nodes.addresses))
+        options = {"clean": not is_persistent, "will": (topic, number)}
+        connection = await self.nodes.connect(client_id, level, node, ROAM_SECONDS, **options)
         self.history.end(request, OK if connection else UNKNOWN)
         if connection:
             await self.load.pause(WILL_SECONDS)
+            # In a persistent session, an earlier CONNECT that the client has given up can cause the will before this.
+            if not is_persistent:
+                self.history.note("topic-cut", topic, node)
             abort(connection.writer)
         else:
             for numbers in self.missing.values():

@@ -31,6 +31,7 @@ SESSION = [subscribe(), *TWO, END]
 GROUP = [subscribe("shared"), subscribe("shared"), *TWO, END]
 WILL = [subscribe("wills"), publish(1, op="topic-will"), END]
 UNSURE_WILL = [subscribe("wills"), publish(1, op="topic-will", outcome="unknown"), END]
+CUT = [{**note(30, "topic-cut", 1), "key": TOPIC}]
 CLOSED = [note(20, "topic-closed", 1)]
 
 # The expected problem, the requests, and the faults.
@@ -60,6 +61,9 @@ CASES = {
     "will arrives once": (None, WILL + receive(1)),
     "will is lost": ("missed 1", WILL),
     "will arrives twice": ("2 copies", WILL + receive(1, 1)),
+    "will arrives after the cut": (None, WILL + CUT + receive(1)),
+    "will of a connected client": ("was connected", WILL + CUT + receive(1, time=20), fault(19, 25, stopped=[2])),
+    "will of a client on a killed node": (None, WILL + CUT + receive(1, time=20), fault(19, 25, stopped=[1])),
     "will without a CONNACK is lost": (None, UNSURE_WILL),
     "will without a CONNACK arrives twice": ("2 copies", UNSURE_WILL + receive(1, 1)),
     "last message is retained": (None, [*TWO, read(15, 1), read(25, 2)]),

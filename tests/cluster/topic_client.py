@@ -85,11 +85,11 @@ class Nodes:
     async def open(self, node, level):
         return Connection(*await asyncio.open_connection(self.addresses[node - 1], 8883, **self.options), level)
 
-    async def connect(self, client_id, level, node=None, **options):
+    async def connect(self, client_id, level, node=None, seconds=None, **options):
         """Returns a connection to this node or a random one, or None after a pause."""
         connection = None
         with contextlib.suppress(*FAILURES):
-            async with asyncio.timeout(CONNECT_SECONDS if node else ROAM_SECONDS):
+            async with asyncio.timeout(seconds or (CONNECT_SECONDS if node else ROAM_SECONDS)):
                 connection = await self.open(node or random.randint(1, len(self.addresses)), level)
                 if await connection.log_in(client_id, **options) == 0:
                     return connection
