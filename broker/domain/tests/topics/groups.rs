@@ -33,6 +33,18 @@ fn members_that_hang_do_not_stop_the_others() {
 }
 
 #[test]
+fn a_member_that_hangs_causes_no_drops_with_short_queues() {
+    let mut hub = SingleShard::new();
+    hub.conditions.settings.online_messages_max = 100;
+    let [_, healthy] = [0, 1].map(|id| add_member(&mut hub, id));
+    for number in 0..300 {
+        assert!(hub.publish("t", number, 0));
+        assert_eq!(hub.receive(healthy).len(), number % 2);
+    }
+    assert!(hub.drops.is_empty());
+}
+
+#[test]
 fn the_others_get_what_a_member_has_not_acknowledged_after_its_unsubscribe() {
     for (acknowledges, expected) in [(true, &[][..]), (false, &[1, 2])] {
         let mut hub = SingleShard::new();

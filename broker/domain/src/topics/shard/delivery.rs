@@ -30,6 +30,7 @@ impl Session {
 
     /// Drops the oldest waiting message if the queue is full.
     pub(super) fn enqueue(&mut self, entry: Entry, context: &mut Context) {
+        let is_assigned = entry.lock().is_some();
         self.queue.push(entry);
         if self.record.key.owner == Owner::Watch {
             while (self.queue.len() > WATCHED_MESSAGES_MAX
@@ -46,7 +47,11 @@ impl Session {
         } else {
             settings.offline_messages_max
         };
-        if self.queue.len() > max
+        // The window of a member limits the messages that it holds. If it hangs, they must not cause drops, here or in its group.
+        let count =
+            if self.members.is_some() { self.queue.waiting().len() } else { self.queue.len() };
+        if count > max
+            && !is_assigned
             && let Some(oldest) = self.take_waiting()
         {
             self.drop_entry(oldest, DropReason::QueueFull, context);
