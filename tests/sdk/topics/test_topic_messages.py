@@ -36,7 +36,10 @@ FORWARDED = {
 @both_versions
 def test_paho_exchanges_messages_between_tls_and_websocket(hub, site, version):
     user = create_account(hub, "paho", "home/#")
-    with TopicClient(hub, user, version=version) as one, TopicClient(hub, user, version=version, websocket="/ws") as two:
+    with (
+        TopicClient(hub, user, version=version) as one,
+        TopicClient(hub, user, version=version, websocket="/ws") as two,
+    ):
         for sender, receiver in (one, two), (two, one):
             assert receiver.subscribe("home/+", 2) == 2
             for qos in range(3):
