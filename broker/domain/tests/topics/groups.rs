@@ -62,6 +62,22 @@ fn the_others_get_what_a_member_has_not_acknowledged_after_its_unsubscribe() {
 }
 
 #[test]
+fn a_message_that_cannot_be_read_for_its_return_is_not_dropped() {
+    let mut hub = SingleShard::new();
+    let member = add_member(&mut hub, 0);
+    assert!(hub.publish("t", 1, 0));
+    unsubscribe(&mut hub, member);
+    // The connection keeps the body in memory until it is written, and the journal for a few seconds.
+    hub.connections[member].advance(true);
+    hub.wait(5);
+    hub.disk.bodies.borrow_mut().clear();
+    hub.connections[member].close(Goodbye::default());
+    let goodbye = hub.connections[member].take_input().expect("a DISCONNECT");
+    hub.shard.receive(ChannelId(0), vec![(ConnectionId(member as u64), goodbye)]);
+    assert!(hub.shard.work(hub.conditions.clone()).is_err());
+}
+
+#[test]
 fn the_unacknowledged_messages_of_the_last_member_are_counted() {
     let mut hub = SingleShard::new();
     let member = add_member(&mut hub, 0);

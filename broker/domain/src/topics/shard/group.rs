@@ -284,12 +284,12 @@ impl Session {
     }
 
     /// For the end of the session. Returns the messages with QoS 1 that it has kept after leaving their groups (MQTT 5.0 §4.8.2).
-    pub(super) fn return_group_messages(&mut self, context: &mut Context) {
+    pub(super) fn return_group_messages(&mut self, context: &mut Context) -> Result<(), HubError> {
         for serial in self.queue.select(|sent| sent.entry.qos == Qos::AtLeastOnce) {
             if let Some(entry) = self.queue.get(serial)
                 && let Some(lock) = entry.lock()
                 && context.has_outbox_room(&self.quota)
-                && let Ok(message) = entry.message.load(&*context.host, &mut context.changes.cost)
+                && let message = entry.message.load(&*context.host, &mut context.changes.cost)?
                 && let Some(sent) = self.queue.remove(serial)
             {
                 let content = EnvelopeContent::Return { group: lock.group, message };
@@ -302,6 +302,7 @@ impl Session {
                 context.messages.release(sent.entry, &mut context.changes);
             }
         }
+        Ok(())
     }
 
     /// Settles messages in flight, which this session then delivers like its own.

@@ -41,6 +41,7 @@ impl TopicShard {
             ready: Default::default(),
             blocked: Vec::new(),
             timers: Default::default(),
+            failure: None,
         };
         let shard = Self {
             partition,

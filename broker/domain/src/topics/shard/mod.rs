@@ -150,6 +150,8 @@ struct Context {
     /// The sessions that wait for the outbox or for routes.
     blocked: Vec<Serial>,
     timers: BTreeSet<(RunningMs, Serial)>,
+    /// A read that failed at the end of a session. It cancels the commit, which would drop the message.
+    failure: Option<HubError>,
 }
 
 impl Context {
@@ -222,7 +224,7 @@ impl TopicShard {
             let end = COMMIT_COST_MAX.min(self.context.changes.cost + share);
             while self.context.changes.cost < end && step(self)? {}
         }
-        Ok(self.take_commit())
+        self.context.failure.take().map_or_else(|| Ok(self.take_commit()), Err)
     }
 
     fn wake_sessions(&mut self, conditions: Conditions) {

@@ -327,7 +327,9 @@ impl Session {
         self.publish_will(context);
         self.refuse_successor(context);
         self.discard_subscriptions(context);
-        self.return_group_messages(context);
+        if let Err(error) = self.return_group_messages(context) {
+            context.failure = Some(error);
+        }
         self.cancel_timer(context);
         for entry in self.queue.into_entries() {
             if self.record.key.owner != Owner::Watch {
