@@ -11,11 +11,12 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from servers import Hub, start
+from servers import PARTITIONS, Hub, start
 from table import print_markdown, show
 
 # The most that a hub may need, as a multiple of the first one.
@@ -33,12 +34,19 @@ LOADS = {
     name: ({"scenario": name, "devices": DEVICES, "window": 1, "rate": RATE}, count)
     for name, count in OPERATIONS.items()
 }
-# The messages that one device sends before it waits. They share one write to the log.
-BATCHES = {"telemetry": 1, "telemetry-batches": 50}
-WRITES = 400
-# This count is exact enough for a narrow limit.
-TELEMETRY_RATIO_MAX = 1.02
-KINDS = [*LOADS, "events", *BATCHES]
+# Each run takes about a minute. Periodic work and checkpoints fall into only some shorter runs, which then differ by a quarter.
+ONE_DEVICE_LOADS = {
+    "one device: telemetry": {"scenario": "telemetry", "count": 30_000},
+    "one device: telemetry in batches": {"scenario": "telemetry", "window": 50, "count": 300_000},
+    "one device: twin-read": {"scenario": "twin-read", "count": 40_000},
+    "one device: twin-reported": {"scenario": "twin-reported", "count": 15_000},
+    "one device: twin-desired": {"scenario": "twin-desired", "count": 5000},
+    "one device: c2d": {"scenario": "c2d", "count": 6000},
+    "one device: methods": {"scenario": "methods", "count": 12_000},
+}
+# These counts are exact enough for a narrow limit.
+ONE_DEVICE_RATIO_MAX = 1.02
+KINDS = [*LOADS, "events", "one-device"]
 BACKLOG_EVENTS = 60_000
 READ_SECONDS = 15
 IDLE_SECONDS = 5
@@ -55,24 +63,24 @@ RUNS = 3
 class CountedHub(Hub):
     """A hub under callgrind."""
 
-    def __init__(self, directory: Path, nodes: int, command: list[str], flags: Sequence[str] = ()):
+    def __init__(self, directory: Path, nodes: int, command: list[str], partitions: int = PARTITIONS, number: int = 0):
+        """Hubs that run at the same time need different values of `number`."""
         valgrind = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={directory}/counts"]
         wrapper = directory / "ironhub"
-        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*valgrind, *flags, command[0]])} "$@"\n')
+        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*valgrind, command[0]])} "$@"\n')
         wrapper.chmod(0o755)
-        super().__init__(directory, nodes, [str(wrapper), *command[1:]])
+        super().__init__(directory, nodes, [str(wrapper), *command[1:]], partitions)
+        self.addresses = [f"127.0.{number}.11"]
         self.idle_per_second = 0.0
-        # The parts of the last count.
-        self.dumps: list[int] = []
 
     def take_count(self) -> tuple[int, float]:
         """Returns the instructions since the last call, and the time."""
         subprocess.run(["callgrind_control", "--dump", str(self.pids[0])], capture_output=True, check=True)
-        self.dumps = []
+        total = 0
         for dump in self.directory.glob("counts.*"):
-            self.dumps.append(int(re.search(r"^(?:totals|summary): (\d+)", dump.read_text(), re.MULTILINE)[1]))
+            total += int(re.search(r"^(?:totals|summary): (\d+)", dump.read_text(), re.MULTILINE)[1])
             dump.unlink()
-        return sum(self.dumps), time.monotonic()
+        return total, time.monotonic()
 
     def measure_idle(self) -> None:
         time.sleep(IDLE_SECONDS)
@@ -135,33 +143,49 @@ def count_tail(hub: CountedHub) -> float:
     return (total - without) / events
 
 
-def count_telemetry(command: list[str], kinds: list[str]) -> dict[str, float]:
-    """Counts from each write to the next. Periodic work falls between many of them, so the first decile is the result."""
-    counts = {}
-    # With several workers, chance would decide whether the connection is on that of its actor.
-    with start(partial(CountedHub, command=[*command, "--workers=1"], flags=["--dump-before=fdatasync"]), 1) as hub:
-        for kind in kinds:
-            hub.count(TELEMETRY | {"devices": 1, "window": BATCHES[kind], "count": WRITES * BATCHES[kind]})
-            deciles = [count / BATCHES[kind] for count in statistics.quantiles(hub.dumps, n=10)]
-            print(f"deciles of {len(hub.dumps)} writes for {kind}:", *(f"{it:,.0f}" for it in deciles), file=sys.stderr)
-            counts[kind] = deciles[0]
+def count_one_device(commands: list[list[str]]) -> list[dict[str, float]]:
+    """Returns all instructions of each hub for one operation of one device, including its periodic work.
+
+    The share of that work depends on the speed of the machine, which varies. So the hubs run at the same time.
+    """
+    counts = [{} for _ in commands]
+    with ThreadPoolExecutor(len(commands)) as pool:
+        for kind, settings in ONE_DEVICE_LOADS.items():
+            load = {"protocol": "mqtt-tcp", "devices": 1, "window": 1} | settings
+            results = pool.map(partial(count_long_run, load), commands, range(len(commands)))
+            for it, result in zip(counts, results, strict=True):
+                it[kind] = result
+            print(f"{kind}:", *(f"{it[kind]:,.0f}" for it in counts), file=sys.stderr)
     return counts
+
+
+def count_long_run(load: dict, command: list[str], number: int) -> float:
+    """Uses a new hub, because the last checkpoint of another load would fall into the run."""
+    # With several workers, chance would decide whether the connection is on that of its actor. One partition and a
+    # directory in memory make periodic work small against the operations, also on a slow disk.
+    create = partial(CountedHub, command=[*command, "--workers=1"], partitions=1, number=number)
+    with start(create, 1, parent=Path("/dev/shm")) as hub:
+        # This run creates the device and its actor.
+        hub.count(load | {"count": 200})
+        total, operations = hub.count(load, seconds=3600)
+    return total / operations
 
 
 def compare_instructions(options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
     if not shutil.which("valgrind"):
         sys.exit("valgrind not found; run: sudo apt-get install valgrind")
-    counts = []
-    for name, command in hubs.items():
-        show(f"counting the instructions of {name}")
-        batches = [kind for kind in BATCHES if kind in options.kinds]
-        counts.append(count_telemetry(command, batches) if batches else {})
-        if set(options.kinds) - set(BATCHES):
+    counts = [{} for _ in hubs]
+    if "one-device" in options.kinds:
+        show("counting the instructions for one device")
+        counts = count_one_device(list(hubs.values()))
+    if set(options.kinds) - {"one-device"}:
+        for it, (name, command) in zip(counts, hubs.items(), strict=True):
+            show(f"counting the instructions of {name}")
             with start(partial(CountedHub, command=command), 1) as hub:
-                counts[-1] |= count_all(hub, options.kinds)
+                it |= count_all(hub, options.kinds)
     first = counts[0]
     lines = [[kind, *(f"{it[kind]:,.0f} = {it[kind] / first[kind]:.1%}" for it in counts)] for kind in first]
     print_markdown(["instructions", *hubs], lines)
-    limits = {kind: TELEMETRY_RATIO_MAX if kind in BATCHES else RATIO_MAX for kind in first}
+    limits = {kind: ONE_DEVICE_RATIO_MAX if kind in ONE_DEVICE_LOADS else RATIO_MAX for kind in first}
     if higher := [kind for kind in first if any(it[kind] > limits[kind] * first[kind] for it in counts)]:
         sys.exit("\n".join(f"{kind}: more than {limits[kind]:.0%} of the first hub" for kind in higher))

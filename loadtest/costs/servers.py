@@ -232,11 +232,11 @@ class Mosquitto(Server):
 
 
 @contextlib.contextmanager
-def start(create: Callable[[Path, int], Server], nodes: int) -> Iterator[Server]:
-    """Runs a new server in a temporary directory."""
+def start(create: Callable[[Path, int], Server], nodes: int, parent: Path | None = None) -> Iterator[Server]:
+    """Runs a new server in a temporary directory, by default under TMPDIR."""
     # The disk may still be busy with the files of the previous server.
     os.sync()
-    with tempfile.TemporaryDirectory() as directory:
+    with tempfile.TemporaryDirectory(dir=parent) as directory:
         server = create(Path(directory), nodes)
         try:
             server.start()
