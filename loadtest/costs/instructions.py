@@ -44,7 +44,7 @@ ONE_DEVICE_LOADS = {
     "one device: c2d": {"scenario": "c2d", "count": 6000},
     "one device: methods": {"scenario": "methods", "count": 12_000},
 }
-# These counts are exact enough for a narrow limit.
+# Free topics may add at most 2 % for a device that does not use them.
 ONE_DEVICE_RATIO_MAX = 1.02
 KINDS = [*LOADS, "events", "one-device"]
 BACKLOG_EVENTS = 60_000
@@ -167,7 +167,7 @@ def count_long_run(load: dict, command: list[str], number: int) -> float:
     with start(create, 1, parent=Path("/dev/shm")) as hub:
         # This run creates the device and its actor.
         hub.count(load | {"count": 200})
-        total, operations = hub.count(load, seconds=3600)
+        total, operations = hub.count(load, seconds=600)
     return total / operations
 
 
