@@ -62,7 +62,7 @@ fn the_others_get_what_a_member_has_not_acknowledged_after_its_unsubscribe() {
 }
 
 #[test]
-fn a_message_that_cannot_be_read_for_its_return_is_not_dropped() {
+fn a_failed_read_of_a_returning_message_cancels_the_commit() {
     let mut hub = SingleShard::new();
     let member = add_member(&mut hub, 0);
     assert!(hub.publish("t", 1, 0));
