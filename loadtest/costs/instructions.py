@@ -5,7 +5,6 @@ Unlike `scripts/instructions`, it includes sockets and storage, and can compare 
 
 import argparse
 import re
-import shlex
 import shutil
 import statistics
 import subprocess
@@ -13,6 +12,7 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
@@ -34,15 +34,15 @@ LOADS = {
     name: ({"scenario": name, "devices": DEVICES, "window": 1, "rate": RATE}, count)
     for name, count in OPERATIONS.items()
 }
-# Each run takes about a minute. Periodic work and checkpoints fall into only some shorter runs, which then differ by a quarter.
+# A run must include the flush that a hub makes each minute, because reads cost more after it. Each takes about 80 s on a fast machine.
 ONE_DEVICE_LOADS = {
-    "one device: telemetry": {"scenario": "telemetry", "count": 30_000},
-    "one device: telemetry in batches": {"scenario": "telemetry", "window": 50, "count": 300_000},
-    "one device: twin-read": {"scenario": "twin-read", "count": 40_000},
-    "one device: twin-reported": {"scenario": "twin-reported", "count": 15_000},
-    "one device: twin-desired": {"scenario": "twin-desired", "count": 5000},
-    "one device: c2d": {"scenario": "c2d", "count": 6000},
-    "one device: methods": {"scenario": "methods", "count": 12_000},
+    "one device: telemetry": {"scenario": "telemetry", "count": 90_000},
+    "one device: telemetry in batches": {"scenario": "telemetry", "window": 50, "count": 900_000},
+    "one device: twin-read": {"scenario": "twin-read", "count": 120_000},
+    "one device: twin-reported": {"scenario": "twin-reported", "count": 45_000},
+    "one device: twin-desired": {"scenario": "twin-desired", "count": 15_000},
+    "one device: c2d": {"scenario": "c2d", "count": 18_000},
+    "one device: methods": {"scenario": "methods", "count": 36_000},
 }
 # Free topics may add at most 2 % for a device that does not use them.
 ONE_DEVICE_RATIO_MAX = 1.02
@@ -65,13 +65,13 @@ class CountedHub(Hub):
 
     def __init__(self, directory: Path, nodes: int, command: list[str], partitions: int = PARTITIONS, number: int = 0):
         """Hubs that run at the same time need different values of `number`."""
-        valgrind = ["valgrind", "--tool=callgrind", "--fair-sched=yes", f"--callgrind-out-file={directory}/counts"]
-        wrapper = directory / "ironhub"
-        wrapper.write_text(f'#!/bin/sh\nexec {shlex.join([*valgrind, command[0]])} "$@"\n')
-        wrapper.chmod(0o755)
-        super().__init__(directory, nodes, [str(wrapper), *command[1:]], partitions)
+        super().__init__(directory, nodes, command, partitions)
         self.addresses = [f"127.0.{number}.11"]
         self.idle_per_second = 0.0
+
+    def spawn(self, command: list) -> None:
+        counts = f"--callgrind-out-file={self.directory}/counts"
+        super().spawn(["valgrind", "--tool=callgrind", "--fair-sched=yes", counts, *command])
 
     def take_count(self) -> tuple[int, float]:
         """Returns the instructions since the last call, and the time."""
@@ -149,26 +149,32 @@ def count_one_device(commands: list[list[str]]) -> list[dict[str, float]]:
     The share of that work depends on the speed of the machine, which varies. So the hubs run at the same time.
     """
     counts = [{} for _ in commands]
-    with ThreadPoolExecutor(len(commands)) as pool:
-        for kind, settings in ONE_DEVICE_LOADS.items():
-            load = {"protocol": "mqtt-tcp", "devices": 1, "window": 1} | settings
-            results = pool.map(partial(count_long_run, load), commands, range(len(commands)))
-            for it, result in zip(counts, results, strict=True):
-                it[kind] = result
-            print(f"{kind}:", *(f"{it[kind]:,.0f}" for it in counts), file=sys.stderr)
+    for kind, settings in ONE_DEVICE_LOADS.items():
+        load = {"protocol": "mqtt-tcp", "devices": 1, "window": 1} | settings
+        for it, result in zip(counts, count_long_run(load, commands), strict=True):
+            it[kind] = result
+        print(f"{kind}:", *(f"{it[kind]:,.0f}" for it in counts), file=sys.stderr)
     return counts
 
 
-def count_long_run(load: dict, command: list[str], number: int) -> float:
-    """Uses a new hub, because the last checkpoint of another load would fall into the run."""
-    # With several workers, chance would decide whether the connection is on that of its actor. One partition and a
-    # directory in memory make periodic work small against the operations, also on a slow disk.
-    create = partial(CountedHub, command=[*command, "--workers=1"], partitions=1, number=number)
-    with start(create, 1, parent=Path("/dev/shm")) as hub:
-        # This run creates the device and its actor.
-        hub.count(load | {"count": 200})
-        total, operations = hub.count(load, seconds=600)
-    return total / operations
+def count_long_run(load: dict, commands: list[list[str]]) -> list[float]:
+    """Uses new hubs, because the last checkpoint of another load would fall into the run."""
+    with ExitStack() as stack, ThreadPoolExecutor(len(commands)) as pool:
+
+        def start_hub(number: int) -> CountedHub:
+            # With several workers, chance would decide whether the connection is on that of its actor. One partition and a
+            # directory in memory make periodic work small against the operations, also on a slow disk.
+            create = partial(CountedHub, command=[*commands[number], "--workers=1"], partitions=1, number=number)
+            hub = stack.enter_context(start(create, 1, parent=Path("/dev/shm")))
+            # This run creates the device and its actor.
+            hub.count(load | {"count": 200})
+            return hub
+
+        hubs = list(pool.map(start_hub, range(len(commands))))
+        runs = list(pool.map(lambda hub: hub.count(load, seconds=900), hubs))
+        # All counts end together. Otherwise a flush, which costs up to 3 % of a run, could fall only into the longest one.
+        rests = pool.map(CountedHub.take_count, hubs)
+        return [(total + rest) / operations for (total, operations), (rest, _) in zip(runs, rests, strict=True)]
 
 
 def compare_instructions(options: argparse.Namespace, hubs: dict[str, list[str]]) -> None:
