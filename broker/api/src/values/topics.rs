@@ -53,7 +53,8 @@ message!(GroupLock { 1 place, 2 group, 3 message, 4 subscription });
 
 choice!(TopicRow {
     1 Counters(..counters), 2 Session { 1 record, 2 in_flight }, 3 Will { 1 session, 2 will }, 4 Subscription(..record),
-    5 Member(..record), 6 Journal(messages), 7 Message(..receivers), 8 Outbox { 1 source, 2 envelopes }
+    5 Member(..record), 6 Journal(messages), 7 Message(..receivers), 8 Outbox { 1 source, 2 envelopes },
+    9 Assignment(..record)
 });
 message!(ShardCounters { 1 partition, 2 last, 3 positions });
 message!(SourcePosition { 1 last, 2 behind });
@@ -62,7 +63,8 @@ message!(SessionRecord {
     9 unreleased, 10 dropped, 11 credential, 12 founder, 13 replaced
 });
 message!(ConnectionRecord { 1 id, 2 since, 3 session_present, 4 receive_maximum, 5 operations, 6 address });
-message!(InFlightRecord { 1 message, 2 packet_id, 3 is_received, 4 is_settled, 5 member });
+message!(InFlightRecord { 1 message, 2 packet_id, 3 is_received, 4 is_settled });
+message!(AssignmentRecord { 1 group, 2 message, 3 member });
 message!(SubscriptionRecord { 1 session, 2 subscription, 3 retained_after });
 message!(MemberRecord { 1 group, 2 address, 3 connection, 4 window });
 message!(Receivers { 1 message, 2 size, 3 list });

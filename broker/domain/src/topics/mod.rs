@@ -30,8 +30,8 @@ pub use protocol::{
 pub use retained::{Retained, RetainedPage, RetainedQuery, RetainedSummary, RetainedUsage};
 pub use route::{RouteChange, RouteKey, RouteState, RouteTable};
 pub use row::{
-    ConnectionRecord, InFlightRecord, MemberRecord, Receiver, ReceiverDetails, Receivers,
-    SessionRecord, ShardCounters, SourcePosition, SubscriptionRecord, TopicRow,
+    AssignmentRecord, ConnectionRecord, InFlightRecord, MemberRecord, Receiver, ReceiverDetails,
+    Receivers, SessionRecord, ShardCounters, SourcePosition, SubscriptionRecord, TopicRow,
 };
 pub use rules::{AccessList, Grants, Rule, RuleList, TopicAction};
 pub use shard::{Commit, Conditions, Forward, Host, Outbox, RouteSet, TopicShard};

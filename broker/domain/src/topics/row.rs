@@ -21,6 +21,7 @@ pub enum TopicRow {
     Counters(ShardCounters),
     Session {
         record: Box<SessionRecord>,
+        /// Empty for a group, which has [assignments](Self::Assignment) instead.
         in_flight: Vec<InFlightRecord>,
     },
     Will {
@@ -29,6 +30,7 @@ pub enum TopicRow {
     },
     Subscription(SubscriptionRecord),
     Member(MemberRecord),
+    Assignment(AssignmentRecord),
     /// The messages that arrived together. Most are delivered before they need rows of their own.
     Journal(Vec<(Arc<TopicMessage>, Arc<Receivers>)>),
     /// A message that has left the journal. Its body is stored apart, and read only for a delivery.
@@ -104,8 +106,6 @@ pub struct InFlightRecord {
     pub is_received: bool,
     /// The session has taken the message from its group for good.
     pub is_settled: bool,
-    /// In a group: the member that has the message.
-    pub member: Serial,
 }
 
 #[derive(Clone, Debug)]
@@ -123,6 +123,15 @@ pub struct MemberRecord {
     pub address: MemberAddress,
     pub connection: Serial,
     pub window: u16,
+}
+
+/// A message in flight of a group. It has a row of its own, so that members that hang cause no further writes.
+#[derive(Clone, Copy, Debug)]
+pub struct AssignmentRecord {
+    pub group: Serial,
+    pub message: Serial,
+    /// The key of its row. If that is gone, the message waits for another member.
+    pub member: Serial,
 }
 
 #[derive(Clone, Debug)]

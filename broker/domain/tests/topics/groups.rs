@@ -33,6 +33,40 @@ fn members_that_hang_do_not_stop_the_others() {
 }
 
 #[test]
+fn members_that_hang_one_after_the_other_stop_nobody_and_lose_nothing() {
+    let mut hub = SingleShard::new();
+    let healthy = add_member(&mut hub, 0);
+    let (mut hanging, mut received) = (Vec::new(), Vec::new());
+    // Each takes its whole share before the next one joins.
+    for id in 1..=70 {
+        hanging.push(add_member(&mut hub, id));
+        for number in (id - 1) * 600..id * 600 {
+            assert!(hub.publish("t", number, 0));
+            received.extend(hub.receive(healthy));
+        }
+        assert_eq!(received.last(), Some(&(id * 600 - 1)), "{id} hang");
+    }
+    hanging.into_iter().for_each(|member| hub.disconnect(member));
+    received.extend(hub.receive(healthy));
+    received.sort_unstable();
+    assert!(received.into_iter().eq(0..70 * 600));
+}
+
+#[test]
+fn the_row_of_a_group_does_not_grow_with_the_messages_that_its_members_hold() {
+    let mut hub = SingleShard::new();
+    add_member(&mut hub, 0);
+    assert!((0..10).all(|number| hub.publish("t", number, 0)));
+    let counts = hub.disk.rows.values().filter_map(|row| match row {
+        TopicRow::Session { record, in_flight } if record.key.owner == Owner::Group => {
+            Some(in_flight.len())
+        }
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(counts), [0]);
+}
+
+#[test]
 fn a_member_that_hangs_causes_no_drops_with_short_queues() {
     let mut hub = SingleShard::new();
     hub.conditions.settings.online_messages_max = 100;

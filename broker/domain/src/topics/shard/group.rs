@@ -8,9 +8,10 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use std::sync::Arc;
 
+use super::changes::Changes;
 use super::delivery::TURN_COST;
-use super::messages::Entry;
-use super::queue::{InFlight, Queue};
+use super::messages::{Entry, StoredMessage};
+use super::queue::InFlight;
 use super::quota::Quota;
 use super::session::Session;
 use super::subscriptions::Subscriber;
@@ -18,21 +19,20 @@ use super::{Context, TopicShard};
 use crate::HubError;
 use crate::topics::limits::MEMBER_WINDOW_MAX;
 use crate::topics::{
-    DropReason, EnvelopeContent, GroupLock, InFlightRecord, MemberAddress, MemberRecord, Owner,
-    Qos, Receiver, Serial, SessionKey, TopicMessage, TopicRow, name,
+    AssignmentRecord, DropReason, EnvelopeContent, GroupLock, InFlightRecord, MemberAddress,
+    MemberRecord, Owner, Qos, Receiver, Serial, SessionKey, TopicMessage, TopicRow, name,
 };
 
 /// The size of the messages of a member at which it gets no further one.
 const MEMBER_BYTES_MAX: usize = 512 << 10;
-/// The messages in flight that the connected members share equally, so that those that hang cannot take the room of the others.
+/// The messages that the connected members share equally, so that few stay with those that hang. A member that holds more since before
+/// others joined takes nothing from their shares.
 const SHARED_WINDOW: usize = 4096;
-/// The limit of the messages in flight. Members can hang with the larger share that they had before others joined.
-const IN_FLIGHT_MAX: usize = 2 * SHARED_WINDOW;
 
 struct Member {
     record: MemberRecord,
     /// Its unsettled messages.
-    messages: usize,
+    messages: BTreeSet<Serial>,
     bytes: usize,
 }
 
@@ -45,8 +45,17 @@ pub(super) struct Members {
     /// Those with room for a message.
     available: BTreeSet<Serial>,
     last_turn: Serial,
+    /// By message.
+    assignments: BTreeMap<Serial, Assignment>,
     /// Messages in flight whose member is gone.
     orphans: BTreeSet<Serial>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Assignment {
+    /// Of its row.
+    pub(super) key: Serial,
+    pub(super) member: Serial,
 }
 
 impl Members {
@@ -59,17 +68,18 @@ impl Members {
     }
 
     pub(super) fn insert(&mut self, serial: Serial, record: MemberRecord) {
-        self.all.insert(serial, Member { record, messages: 0, bytes: 0 });
+        self.all.insert(serial, Member { record, messages: BTreeSet::new(), bytes: 0 });
         self.by_address.insert(record.address, serial);
         self.online += usize::from(record.window > 0);
         self.available.extend((record.window > 0).then_some(serial));
     }
 
-    fn remove(&mut self, address: MemberAddress, queue: &Queue) -> Option<Serial> {
+    fn remove(&mut self, address: MemberAddress) -> Option<Serial> {
         let serial = self.by_address.remove(&address)?;
-        self.online -= usize::from(self.all.remove(&serial)?.record.window > 0);
+        let member = self.all.remove(&serial)?;
+        self.online -= usize::from(member.record.window > 0);
         self.available.remove(&serial);
-        self.orphans.extend(queue.select(|sent| sent.record.member == serial));
+        self.orphans.extend(member.messages);
         Some(serial)
     }
 
@@ -81,20 +91,42 @@ impl Members {
             .copied()
     }
 
-    /// `sign` is 1 for an assigned message, and -1 for a settled one.
-    pub(super) fn count(&mut self, InFlight { record, entry }: &InFlight, sign: isize) {
-        self.orphans.remove(&record.message);
-        let Some(member) = self.all.get_mut(&record.member) else {
-            return self.orphans.extend((sign > 0).then_some(record.message));
-        };
-        member.messages = member.messages.saturating_add_signed(sign);
-        member.bytes = member.bytes.saturating_add_signed(sign * entry.message.size as isize);
-        let window = SHARED_WINDOW.div_ceil(self.online.max(1)).min(member.record.window.into());
-        if member.messages < window && member.bytes < MEMBER_BYTES_MAX {
-            self.available.insert(record.member);
+    pub(super) fn add_assignment(&mut self, message: &StoredMessage, assignment: Assignment) {
+        self.assignments.insert(message.serial, assignment);
+        if let Some(member) = self.all.get_mut(&assignment.member) {
+            member.messages.insert(message.serial);
+            member.bytes += message.size;
+            self.update_room(assignment.member);
         } else {
-            self.available.remove(&record.member);
+            self.orphans.insert(message.serial);
         }
+    }
+
+    /// Returns the key of its row.
+    fn remove_assignment(&mut self, message: &StoredMessage) -> Option<Serial> {
+        let assignment = self.assignments.remove(&message.serial)?;
+        self.orphans.remove(&message.serial);
+        if let Some(member) = self.all.get_mut(&assignment.member) {
+            member.messages.remove(&message.serial);
+            member.bytes -= message.size;
+            self.update_room(assignment.member);
+        }
+        Some(assignment.key)
+    }
+
+    fn update_room(&mut self, serial: Serial) {
+        let member = &self.all[&serial];
+        let window = SHARED_WINDOW.div_ceil(self.online.max(1)).min(member.record.window.into());
+        if member.messages.len() < window && member.bytes < MEMBER_BYTES_MAX {
+            self.available.insert(serial);
+        } else {
+            self.available.remove(&serial);
+        }
+    }
+
+    /// For the end of the group.
+    pub(super) fn discard_assignments(&self, changes: &mut Changes) {
+        self.assignments.values().for_each(|assignment| changes.discard(assignment.key, false));
     }
 }
 
@@ -125,7 +157,7 @@ impl TopicShard {
         let Some(session) = self.sessions.get_mut(&group) else { return };
         let (members, changes) =
             (session.members.get_or_insert_default(), &mut self.context.changes);
-        if let Some(former) = members.remove(address, &session.queue) {
+        if let Some(former) = members.remove(address) {
             changes.delete(former);
         }
         if let Some((connection, window)) = state {
@@ -165,8 +197,11 @@ impl Session {
         context: &mut Context,
     ) -> Option<Entry> {
         let (members, sent) = (self.members.as_mut()?, self.queue.remove(message)?);
-        members.count(&sent, -1);
-        self.store(context);
+        if let Some(key) = members.remove_assignment(&sent.entry.message) {
+            context.changes.delete(key);
+        }
+        // The queue has moved its other messages.
+        context.changes.cost += self.queue.in_flight().len() / 64;
         Some(sent.entry)
     }
 
@@ -176,10 +211,7 @@ impl Session {
             && let Some(member) = members.next_turn()
         {
             let orphan = members.orphans.first().copied();
-            if orphan.is_none()
-                && (self.queue.waiting().is_empty()
-                    || self.queue.in_flight().len() >= IN_FLIGHT_MAX)
-            {
+            if orphan.is_none() && self.queue.waiting().is_empty() {
                 break;
             } else if context.changes.cost >= end {
                 self.wake(context);
@@ -204,11 +236,16 @@ impl Session {
         member: Serial,
         context: &mut Context,
     ) -> Result<(), HubError> {
-        let (Some(members), Some(sent)) = (&mut self.members, self.queue.get_mut(message)) else {
+        let (Some(members), Some(entry)) = (&mut self.members, self.queue.get(message)) else {
             return Err(HubError::Internal("a group has lost a message".into()));
         };
-        (sent.record.member, members.last_turn) = (member, member);
-        members.count(sent, 1);
+        let changes = &mut context.changes;
+        let key =
+            members.remove_assignment(&entry.message).unwrap_or_else(|| changes.next_serial());
+        let record = AssignmentRecord { group: self.serial, message, member };
+        changes.put(key, TopicRow::Assignment(record), 64);
+        members.add_assignment(&entry.message, Assignment { key, member });
+        members.last_turn = member;
         let MemberRecord { address, connection, .. } = members.all[&member].record;
         let lock = GroupLock {
             place: self.record.key.place(),
@@ -216,7 +253,7 @@ impl Session {
             message,
             subscription: address.subscription,
         };
-        let message = sent.entry.message.load(&*context.host, &mut context.changes.cost)?;
+        let message = entry.message.load(&*context.host, &mut context.changes.cost)?;
         let content =
             EnvelopeContent::Assign { session: address.session, connection, lock, message };
         context.outbox.push(Some(address.place), content, self.quota.lane, &mut context.changes);

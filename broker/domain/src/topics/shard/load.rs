@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::changes::Changes;
-use super::messages::StoredMessage;
-
+use super::group::Assignment;
+use super::messages::{Entry, StoredMessage};
 use super::session::Session;
 use super::{Conditions, Context, Host, Outbox, TopicShard};
 use crate::ids::PartitionId;
 use crate::partition::PartitionLayout;
-use crate::topics::{InFlightRecord, Receivers, Serial, ShardCounters, TopicRow};
+use crate::topics::{AssignmentRecord, InFlightRecord, Receivers, Serial, ShardCounters, TopicRow};
 
 /// Takes the rows of a shard in the order of their keys. A session then precedes all rows that refer to it.
 pub struct ShardLoader {
@@ -18,6 +18,10 @@ pub struct ShardLoader {
     layout: PartitionLayout,
     /// By session and message.
     in_flight: BTreeMap<(Serial, Serial), InFlightRecord>,
+    /// By group and message.
+    assignments: BTreeMap<(Serial, Serial), Assignment>,
+    /// The messages that groups have taken from their queues. The row of an assignment can follow that of its message.
+    taken: Vec<(Serial, Entry)>,
 }
 
 impl TopicShard {
@@ -63,7 +67,13 @@ impl TopicShard {
             first_step: 0,
             context,
         };
-        ShardLoader { shard, layout, in_flight: BTreeMap::new() }
+        ShardLoader {
+            shard,
+            layout,
+            in_flight: BTreeMap::new(),
+            assignments: BTreeMap::new(),
+            taken: Vec::new(),
+        }
     }
 }
 
@@ -106,6 +116,10 @@ impl ShardLoader {
             TopicRow::Member(record) => {
                 sessions.get_mut(&record.group)?.members.as_mut()?.insert(key, record)
             }
+            TopicRow::Assignment(AssignmentRecord { group, message, member }) => {
+                sessions.get(&group)?;
+                self.assignments.insert((group, message), Assignment { key, member });
+            }
             TopicRow::Journal(messages) => {
                 let added = Vec::from_iter(messages.into_iter().map(|(body, receivers)| {
                     (context.messages.add(body, receivers.clone()), receivers)
@@ -140,6 +154,7 @@ impl ShardLoader {
                 {
                     session.queue.push(entry)
                 }
+                None if session.members.is_some() => self.taken.push((session.serial, entry)),
                 None => ended.push(entry),
             }
         }
@@ -152,9 +167,16 @@ impl ShardLoader {
     pub fn finish(mut self, conditions: Conditions) -> TopicShard {
         self.shard.await_resumes(&conditions);
         self.shard.context.conditions = conditions;
-        for session in self.shard.sessions.values_mut() {
-            if let Some(members) = &mut session.members {
-                session.queue.in_flight().iter().for_each(|sent| members.count(sent, 1));
+        let Context { messages, changes, .. } = &mut self.shard.context;
+        for (group, entry) in self.taken {
+            if let Some(assignment) = self.assignments.get(&(group, entry.message.serial))
+                && let Some(session) = self.shard.sessions.get_mut(&group)
+                && let Some(members) = &mut session.members
+            {
+                members.add_assignment(&entry.message, *assignment);
+                session.queue.send(entry, InFlightRecord::default());
+            } else {
+                messages.release(entry, changes);
             }
         }
         self.shard

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::connections::{Attachment, Candidate};
 use super::group::Members;
-use super::queue::Queue;
+use super::queue::{InFlight, Queue};
 use super::quota::{Quota, excess_of};
 use super::subscriptions::Subscriptions;
 use super::{Context, RECEIVER_COST};
@@ -112,15 +112,20 @@ impl Session {
     pub(super) fn to_row(&self) -> TopicRow {
         TopicRow::Session {
             record: Box::new(self.record.clone()),
-            in_flight: self.queue.in_flight().iter().map(|sent| sent.record).collect(),
+            in_flight: self.list_stored_in_flight().map(|sent| sent.record).collect(),
         }
+    }
+
+    /// The messages in flight that its row contains.
+    fn list_stored_in_flight(&self) -> impl ExactSizeIterator<Item = &InFlight> {
+        self.queue.in_flight().iter().take(if self.members.is_some() { 0 } else { usize::MAX })
     }
 
     /// Adds the record to the next commit.
     pub(super) fn store(&mut self, context: &mut Context) {
         self.store_at = None;
         if context.changes.sessions.insert(self.serial) {
-            let entries = self.queue.in_flight().len() + self.record.unreleased.len();
+            let entries = self.list_stored_in_flight().len() + self.record.unreleased.len();
             context.changes.cost +=
                 512 + self.record.key.client_id.len() + 2 * RECEIVER_COST * entries;
         }
@@ -331,6 +336,7 @@ impl Session {
             context.failure = Some(error);
         }
         self.cancel_timer(context);
+        self.members.iter().for_each(|members| members.discard_assignments(&mut context.changes));
         for entry in self.queue.into_entries() {
             if self.record.key.owner != Owner::Watch {
                 context.changes.count_drop(DropReason::SessionEnded);
