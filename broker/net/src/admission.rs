@@ -138,6 +138,8 @@ pub enum Identity<'a> {
     Device(&'a str),
     /// A shared access policy.
     Policy(&'a str),
+    /// An account for free topics. It has the limits of a policy, because it can have many clients, but the time of a device.
+    Account(&'a str),
     /// The devices of an enrollment group, or of all individual enrollments, while they register.
     Enrollment(&'a str),
 }
@@ -190,14 +192,15 @@ impl Gate {
         let _ = self.closed.subscribe().wait_for(|closed| *closed).await;
     }
 
-    /// The last two bits are the kind of the identity. They are never 0, so that no identity is [`PENDING`].
+    /// The last three bits are the kind of the identity. They are never 0, so that no identity is [`PENDING`].
     fn hash(&self, identity: Identity<'_>) -> u64 {
         let kind = match identity {
             Identity::Enrollment(_) => 1,
             Identity::Device(_) => 2,
             Identity::Policy(_) => 3,
+            Identity::Account(_) => 7,
         };
-        self.hasher.hash_one(identity) & !3 | kind
+        self.hasher.hash_one(identity) & !7 | kind
     }
 
     /// Number of connections that exist now.
@@ -250,9 +253,13 @@ const CLOSE_TIME: Duration = Duration::from_secs(2);
 /// Bytes that a client may send before its login. The streams of an adapter can have 2 MB on their way.
 const ANONYMOUS_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Whether this is the hash of a policy.
+/// Whether this is the hash of a policy or an account, which have the same limits.
 fn is_policy(identity: u64) -> bool {
     identity & 3 == 3
+}
+
+fn is_account(identity: u64) -> bool {
+    identity & 7 == 7
 }
 
 /// Whether this is the hash of an enrollment.
@@ -672,8 +679,9 @@ impl Entry {
         match self.identity.load(Ordering::Relaxed) {
             PENDING => Group { hash: self.source.load(Ordering::Relaxed), kind: Kind::Stranger },
             // The last bits are flags.
-            identity if is_policy(identity) => Group { hash: identity >> 2, kind: Kind::Policy },
-            identity => Group { hash: identity >> 2, kind: Kind::Device },
+            identity if is_account(identity) => Group { hash: identity >> 3, kind: Kind::Account },
+            identity if is_policy(identity) => Group { hash: identity >> 3, kind: Kind::Policy },
+            identity => Group { hash: identity >> 3, kind: Kind::Device },
         }
     }
 }

@@ -99,6 +99,7 @@ pub(super) struct Mqtt {
 pub(super) struct Topics {
     pub max_sessions: Option<u64>,
     pub max_subscriptions: Option<u64>,
+    pub max_messages_per_minute: Option<u64>,
     pub max_offline_messages: Option<u64>,
     pub max_online_messages: Option<u64>,
     pub max_queued_bytes: Option<u64>,

@@ -129,6 +129,17 @@ def test_the_rate_limit_of_devices_delays_their_messages(hub, site, device):
     assert len(early) < 9 and numbers_of(early + account.read_until()) == list(range(9))
 
 
+def test_the_rate_limit_of_an_account_delays_only_its_messages(hub, site):
+    other = Site(hub).connect().subscribe("a")
+    site.configure("topics", max_messages_per_minute=4)
+    site.connect().publish_all([("a", number) for number in (*range(9), "end")], qos=0)
+    site.until_logged("message_delayed", "rate_limited")
+    other.publish("a", "end")
+    early = other.read_until()
+    site.configure("topics", max_messages_per_minute=0)
+    assert len(early) < 9 and numbers_of(early + other.read_until()) == list(range(9))
+
+
 def test_the_waiting_messages_of_a_disabled_device_are_not_published(hub, site, device):
     allow(hub, "devices", "#")
     site.configure("limits", device_messages_per_minute=2)
@@ -205,6 +216,15 @@ def test_slow_subscribers_delay_nobody_and_keep_the_newest_messages(site):
     received = [numbers_of(client.read_until()) for client in slow]
     assert all(numbers == sorted(set(numbers)) and numbers[-1] == 49 for numbers in received), received
     site.until_dropped(queue_full=100 - sum(map(len, received)))
+
+
+def test_members_that_hang_one_after_the_other_do_not_stop_their_group(site):
+    """Each takes its whole share before the next one joins, so that they hold about 9,000 messages together."""
+    healthy, publisher = site.connect().subscribe("$share/g/a"), site.connect()
+    for _ in range(55):
+        site.connect().subscribe("$share/g/a")
+        publisher.publish_all([("a", "")] * 600 + [("a", "end")])
+        assert len(healthy.read_until()) >= 600 - 256
 
 
 def test_a_slow_member_gets_only_its_receive_maximum(site):

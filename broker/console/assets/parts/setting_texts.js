@@ -37,6 +37,7 @@ const TEXTS = {
   "mqtt.anonymous_account": ["Account of local clients without a login"],
   "topics.max_sessions": ["Sessions of an account"],
   "topics.max_subscriptions": ["Subscriptions of a session"],
+  "topics.max_messages_per_minute": ["Messages from each account"],
   "topics.max_offline_messages": ["Queue of an offline session"],
   "topics.max_online_messages": ["Queue of a connected client"],
   "topics.max_queued_bytes": ["Space for queues"],

@@ -127,7 +127,7 @@ causes! {
     LimitExceeded "limit_exceeded": "over a limit",
         "Stay within the limit (docs/reference/limits.md).";
     RateLimited "rate_limited": "the device sends more than its limit",
-        "Let the device send less, or raise `limits.device_messages_per_minute` or `limits.device_bytes_per_minute`.";
+        "Let the device send less, or raise `limits.device_messages_per_minute` or `limits.device_bytes_per_minute`. Accounts have `topics.max_messages_per_minute`.";
     Throttled "throttled": "throttled: the hub is busy, or short of memory or disk space, or the device is over its limit",
         "Retry later. If this lasts, check the load, memory and disk of the hub, and run `ironhub device senders`.";
     DiskFull "disk_full": "the disk of the hub is full",

@@ -121,6 +121,12 @@ pub const SETTINGS: &[Setting] = &[
         "maximum number of subscriptions in one session of an account"
     )),
     since_v0_2(setting!(
+        "topics.max_messages_per_minute",
+        topics.messages_per_minute_max,
+        Rule::Number(0..=1_000_000_000),
+        "maximum number of messages of one account per minute in each partition; 0 is unlimited"
+    )),
+    since_v0_2(setting!(
         "topics.max_offline_messages",
         topics.offline_messages_max,
         Rule::Number(1..=1_000_000),

@@ -42,6 +42,8 @@ pub struct TopicSettings {
     pub sessions_max: usize,
     /// `max_subscriptions`: of one session of an account.
     pub subscriptions_max: usize,
+    /// `max_messages_per_minute`: of one account in each partition. 0 is unlimited.
+    pub messages_per_minute_max: u64,
     /// `max_offline_messages`
     pub offline_messages_max: usize,
     /// `max_online_messages`
@@ -61,6 +63,7 @@ impl Default for TopicSettings {
         Self {
             sessions_max: 32_768,
             subscriptions_max: 10_000,
+            messages_per_minute_max: 0,
             offline_messages_max: 10_000,
             online_messages_max: 100_000,
             queued_bytes_max: 256 << 20,

@@ -4,7 +4,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{forward, login, message, publish};
+use crate::values::{forward, login, message, publish, subscribe};
 
 #[test]
 fn connects_take_turns_and_an_aborted_one_has_no_effect() {
@@ -48,6 +48,56 @@ fn expensive_messages_from_many_partitions_take_turns() {
         }
     }
     assert!(!taken.contains(&0) && taken.iter().sum::<u64>() < 3 * rounds, "{taken:?}");
+}
+
+#[test]
+fn the_rate_limit_of_an_account_delays_its_messages_and_subscriptions_and_no_others() {
+    let operations: [fn() -> Operation; 2] =
+        [|| publish(message("t", 0, 0).into(), 0), || subscribe("u", Qos::AtMostOnce)];
+    for operation in operations {
+        let mut hub = SingleShard::new();
+        hub.conditions.settings.messages_per_minute_max = 6;
+        let [first, second] = ["1", "2"].map(|id| hub.connect(login("a", id)));
+        assert!((0..5).all(|_| hub.execute(first, operation()).is_some()));
+        assert!(hub.execute(first, publish(message("t", 0, 0).into(), 0)).is_some());
+        assert!(hub.execute(second, operation()).is_none());
+        assert!(hub.execute(0, operation()).is_some());
+        hub.wait(9);
+        assert!(hub.connections[second].take_completion().is_none());
+        // A SUBACK waits up to two seconds for the retained messages.
+        hub.wait(3);
+        assert!(hub.connections[second].take_completion().is_some());
+    }
+}
+
+#[test]
+fn the_clients_of_an_account_above_its_rate_limit_take_turns() {
+    let mut hub = SingleShard::new();
+    let reader = hub.add_subscriber(login("s", "1"), "t");
+    hub.conditions.settings.messages_per_minute_max = 60;
+    let clients = ["1", "2", "3", "4"].map(|id| hub.connect(login("a", id)));
+    for (client, count) in clients.into_iter().zip([100, 2, 2, 2]) {
+        (0..count)
+            .for_each(|_| drop(hub.execute(client, publish(message("t", client, 0).into(), 0))));
+    }
+    assert_eq!(hub.receive(reader).len(), 60);
+    // A client that has left must not keep its place.
+    let [busy, lost, third, fourth] = clients;
+    hub.connections[lost].abort();
+    hub.wait(7);
+    assert_eq!(hub.receive(reader), [busy, third, fourth, busy, third, fourth, busy]);
+}
+
+#[test]
+fn the_deliveries_of_a_message_count_for_its_account() {
+    let mut hub = SingleShard::new();
+    for id in 0..100 {
+        hub.add_subscriber(login("s", &id.to_string()), "t");
+    }
+    // Enough to store all five messages, but not to deliver them.
+    hub.conditions.lane_cost_max = 15_000;
+    hub.shard.accept(forward(PartitionId::Device(1), 1..=5));
+    assert_eq!(hub.shard.work(hub.conditions).unwrap().forwards, [[3, 4, 5].map(Serial)]);
 }
 
 /// Returns a hub with a subscriber, and the lane of the account `z`.

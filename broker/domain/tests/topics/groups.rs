@@ -53,6 +53,22 @@ fn members_that_hang_one_after_the_other_stop_nobody_and_lose_nothing() {
 }
 
 #[test]
+fn members_that_hang_do_not_shrink_the_window_of_a_healthy_one() {
+    let mut hub = SingleShard::new();
+    let healthy = add_member(&mut hub, 0);
+    for id in 1..=200 {
+        hub.add_subscriber(Login { receive_maximum: 1, ..login("a", &id.to_string()) }, FILTER);
+    }
+    // Longer than the period in which the group counts its active members.
+    for _ in 0..20 {
+        assert!((0..1000).all(|number| hub.publish("t", number, 0)));
+        hub.receive(healthy);
+    }
+    assert!((0..1000).all(|number| hub.publish("t", number, 0)));
+    assert_eq!(hub.connections[healthy].waiting().len(), 256);
+}
+
+#[test]
 fn the_row_of_a_group_does_not_grow_with_the_messages_that_its_members_hold() {
     let mut hub = SingleShard::new();
     add_member(&mut hub, 0);

@@ -23,6 +23,9 @@ const TURN: Duration = Duration::from_micros(500);
 const DEVICE_MICROS: u32 = 2000;
 /// The same for one shared access policy. Its readers of events have more work than a device.
 const POLICY_MICROS: u32 = 20_000;
+/// Time of an account for each connection that has waited for the round, in microseconds. Each round wakes all of them, so short
+/// rounds would do little else. An account gets at least the time of a device, and at most that of a policy.
+const WAITER_MICROS: u32 = 2;
 /// Places for groups, which are found by hash. Two groups with the same place share their time.
 const PLACES: usize = 4096;
 
@@ -37,6 +40,8 @@ struct Turns {
     used: Box<[Cell<u32>]>,
     /// Connections that wait for the next round.
     waiting: RefCell<Vec<Waker>>,
+    /// The number of those that waited for this one.
+    woken: Cell<u32>,
     /// Bytes that were read in the current turn.
     received: Cell<usize>,
     strangers: RefCell<Strangers>,
@@ -49,6 +54,7 @@ impl Default for Turns {
             began: Cell::new(None),
             used,
             waiting: RefCell::default(),
+            woken: Cell::new(0),
             received: Cell::new(0),
             strangers: RefCell::default(),
         }
@@ -69,12 +75,22 @@ impl Turns {
         }
     }
 
+    /// The time of a group in this round, in microseconds.
+    fn find_share(&self, kind: Kind) -> u32 {
+        match kind {
+            Kind::Device | Kind::Stranger => DEVICE_MICROS,
+            Kind::Account => (WAITER_MICROS * self.woken.get()).clamp(DEVICE_MICROS, POLICY_MICROS),
+            Kind::Policy => POLICY_MICROS,
+        }
+    }
+
     fn begin_round(&self) {
         for used in &self.used {
             used.set(0);
         }
         self.strangers.borrow_mut().begin_round();
         let waiting = self.waiting.take();
+        self.woken.set(waiting.len() as u32);
         for waker in waiting {
             waker.wake();
         }
@@ -114,6 +130,7 @@ pub(crate) struct Group {
 pub(crate) enum Kind {
     /// A device, or the devices of an enrollment that register.
     Device,
+    Account,
     Policy,
     /// An address without a login.
     Stranger,
@@ -143,7 +160,7 @@ pub(crate) fn poll<T>(
     TURNS.with(|turns| {
         turns.received.set(0);
         let used = &turns.used[group.hash as usize % PLACES];
-        let limit = if group.kind == Kind::Policy { POLICY_MICROS } else { DEVICE_MICROS };
+        let limit = turns.find_share(group.kind);
         let is_stranger = group.kind == Kind::Stranger;
         if used.get() >= limit || is_stranger && !turns.strangers.borrow().has_time(group.hash) {
             turns.wait(context.waker());
@@ -170,9 +187,9 @@ mod tests {
     use super::*;
 
     /// A task of a group that always has work, until it is dropped.
-    async fn work(hash: u64, turns: Rc<Cell<u32>>) {
+    async fn work(group: Group, turns: Rc<Cell<u32>>) {
         poll_fn::<(), _>(|context| {
-            poll(Group { hash, kind: Kind::Device }, context, |context| {
+            poll(group, context, |context| {
                 turns.set(turns.get() + 1);
                 while !is_over() {}
                 context.waker().wake_by_ref();
@@ -184,17 +201,20 @@ mod tests {
 
     #[test]
     fn many_connections_of_a_group_do_not_delay_another_group() {
-        actix_rt::System::new().block_on(compare_groups());
+        for kind in [Kind::Device, Kind::Account] {
+            actix_rt::System::new().block_on(compare_groups(kind));
+        }
     }
 
-    async fn compare_groups() {
+    async fn compare_groups(kind: Kind) {
         const HOSTILE: u32 = 50;
         const ROUNDS: u32 = 40;
         let hostile = Rc::new(Cell::new(0));
         let other = Rc::new(Cell::new(0));
-        let mut tasks: Vec<_> =
-            (0..HOSTILE).map(|_| actix_rt::spawn(work(1, hostile.clone()))).collect();
-        tasks.push(actix_rt::spawn(work(2, other.clone())));
+        let mut tasks: Vec<_> = (0..HOSTILE)
+            .map(|_| actix_rt::spawn(work(Group { hash: 1, kind }, hostile.clone())))
+            .collect();
+        tasks.push(actix_rt::spawn(work(Group { hash: 2, kind }, other.clone())));
         while other.get() < ROUNDS {
             yield_now().await;
         }

@@ -74,8 +74,7 @@ pub(super) async fn log_in(
     let account = verify(&name, connect, peer, context).await?;
     let key = SessionKey { owner: Owner::Account(name), client_id: choose_client_id(connect)? };
     context.router.check_admits_sessions()?;
-    // Like a policy, an account can have many clients.
-    let admitted = peer.login.complete(Identity::Policy(&key.owner.label()));
+    let admitted = peer.login.complete(Identity::Account(&key.owner.label()));
     admitted.map_err(|_| {
         Refusal::new(
             ReasonCode::QUOTA_EXCEEDED,

@@ -39,7 +39,7 @@ use crate::{clock, device_log};
 const TICK: Duration = Duration::from_secs(1);
 /// Inputs that can arrive during one commit before their senders wait. With a full disk, a commit can take any time.
 const NEW_INPUTS_MAX: usize = 1024;
-/// About 25,000 receivers, which take a few milliseconds.
+/// About 6,500 receivers, which take a few milliseconds.
 const LANE_COST_MAX: usize = 512 << 10;
 /// Enough for the largest messages, also on a small node with many partitions.
 const MEMORY_MIN: usize = 32 << 20;

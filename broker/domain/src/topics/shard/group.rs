@@ -25,15 +25,19 @@ use crate::topics::{
 
 /// The size of the messages of a member at which it gets no further one.
 const MEMBER_BYTES_MAX: usize = 512 << 10;
-/// The messages that the connected members share equally, so that few stay with those that hang. A member that holds more since before
-/// others joined takes nothing from their shares.
+/// The messages that the members share equally, so that few stay with those that hang. For a member that has recently settled a message,
+/// only such members count. Those that hang therefore take nothing from its share.
 const SHARED_WINDOW: usize = 4096;
+/// The number of settlements after which the count of the active members begins again.
+const PERIOD_SETTLEMENTS: u64 = 2 * SHARED_WINDOW as u64;
 
 struct Member {
     record: MemberRecord,
     /// Its unsettled messages.
     messages: BTreeSet<Serial>,
     bytes: usize,
+    /// That of its last settlement.
+    period: Option<u64>,
 }
 
 /// Each join gives a member a new serial.
@@ -49,6 +53,10 @@ pub(super) struct Members {
     assignments: BTreeMap<Serial, Assignment>,
     /// Messages in flight whose member is gone.
     orphans: BTreeSet<Serial>,
+    settlements: u64,
+    /// The members that have settled a message in this period, and in the previous one.
+    active: usize,
+    formerly_active: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -68,7 +76,8 @@ impl Members {
     }
 
     pub(super) fn insert(&mut self, serial: Serial, record: MemberRecord) {
-        self.all.insert(serial, Member { record, messages: BTreeSet::new(), bytes: 0 });
+        self.all
+            .insert(serial, Member { record, messages: BTreeSet::new(), bytes: 0, period: None });
         self.by_address.insert(record.address, serial);
         self.online += usize::from(record.window > 0);
         self.available.extend((record.window > 0).then_some(serial));
@@ -114,9 +123,27 @@ impl Members {
         Some(assignment.key)
     }
 
+    fn period(&self) -> u64 {
+        self.settlements / PERIOD_SETTLEMENTS
+    }
+
+    fn note_settlement(&mut self, message: Serial) -> Option<()> {
+        let period = self.period();
+        let member = self.all.get_mut(&self.assignments.get(&message)?.member)?;
+        self.active += usize::from(member.period.replace(period) != Some(period));
+        self.settlements += 1;
+        if self.period() > period {
+            self.formerly_active = std::mem::take(&mut self.active);
+        }
+        Some(())
+    }
+
     fn update_room(&mut self, serial: Serial) {
         let member = &self.all[&serial];
-        let window = SHARED_WINDOW.div_ceil(self.online.max(1)).min(member.record.window.into());
+        let is_active = member.period.is_some_and(|last| last + 1 >= self.period());
+        let active = self.active.max(self.formerly_active);
+        let sharers = if is_active { active.min(self.online) } else { self.online };
+        let window = SHARED_WINDOW.div_ceil(sharers.max(1)).min(member.record.window.into());
         if member.messages.len() < window && member.bytes < MEMBER_BYTES_MAX {
             self.available.insert(serial);
         } else {
@@ -180,9 +207,9 @@ impl TopicShard {
     }
 
     pub(super) fn take_settlement(&mut self, lock: GroupLock) {
-        if let Some(group) = self.sessions.get_mut(&lock.group)
-            && let Some(entry) = group.take_assigned(lock.message, &mut self.context)
-        {
+        let Some(group) = self.sessions.get_mut(&lock.group) else { return };
+        group.members.as_mut().and_then(|members| members.note_settlement(lock.message));
+        if let Some(entry) = group.take_assigned(lock.message, &mut self.context) {
             group.release(entry, &mut self.context);
             group.wake(&mut self.context);
         }
@@ -196,12 +223,12 @@ impl Session {
         message: Serial,
         context: &mut Context,
     ) -> Option<Entry> {
-        let (members, sent) = (self.members.as_mut()?, self.queue.remove(message)?);
+        let members = self.members.as_mut()?;
+        context.changes.cost += self.queue.count_moves(message) / 16;
+        let sent = self.queue.remove(message)?;
         if let Some(key) = members.remove_assignment(&sent.entry.message) {
             context.changes.delete(key);
         }
-        // The queue has moved its other messages.
-        context.changes.cost += self.queue.in_flight().len() / 64;
         Some(sent.entry)
     }
 

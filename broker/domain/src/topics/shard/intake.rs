@@ -17,6 +17,9 @@ use crate::topics::{
 /// Identifiers of one message in addition to the first one of each session, so that it fits a command. The sessions share them equally.
 const MORE_IDENTIFIERS_MAX: usize = 16_384;
 
+/// The work for a receiver in later commits and in its frontend, which also counts for the lane of the message.
+const DELIVERY_COST: usize = 60;
+
 /// One of this many forwards begins without the debts of the previous one, so that no source is always postponed.
 const DEBT_FREE_ONE_IN: u32 = 32;
 
@@ -106,10 +109,12 @@ impl TopicShard {
         // A quarter of the bytes counts for the lane, so that a full forward fits its budget unless others wait.
         let uncounted = self.context.changes.cost + content.size() / 4 * 3;
         self.context.changes.cost += 4 * RECEIVER_COST;
+        let mut deliveries = 0;
         match content {
             EnvelopeContent::Published { message, .. } => {
                 let receivers = self.find_receivers(&message);
                 self.context.retained.note_live(&message, &receivers);
+                deliveries = receivers.len();
                 self.enqueue(message, receivers);
             }
             EnvelopeContent::Join { filter, owner, member, connection, window } => {
@@ -124,7 +129,7 @@ impl TopicShard {
             EnvelopeContent::Return { group, message } => self.take_return(group, message),
         }
         *self.incoming[0].costs.entry(lane).or_default() +=
-            self.context.changes.cost.saturating_sub(uncounted);
+            self.context.changes.cost.saturating_sub(uncounted) + DELIVERY_COST * deliveries;
         Ok(true)
     }
 

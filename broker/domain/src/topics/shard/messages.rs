@@ -21,6 +21,9 @@ const JOURNAL_BYTES_MAX: usize = 8 << 20;
 /// The weight of a stored list of receivers that is never worth shortening.
 const SHORT_LIST_WEIGHT: usize = 32;
 
+/// The cost of searching the queue of a session for a message.
+const SEARCH_COST: usize = RECEIVER_COST;
+
 pub(super) struct StoredMessage {
     pub(super) serial: Serial,
     pub(super) size: usize,
@@ -69,21 +72,25 @@ impl StoredMessage {
         );
     }
 
-    /// Writes its row with those of the sessions that still have it.
-    fn write_row<'a>(
-        &self,
-        sessions: impl Iterator<Item = Serial>,
-        find: impl Fn(Serial, Serial) -> Option<&'a Entry>,
-        changes: &mut Changes,
-    ) {
-        let list = sessions.filter_map(|session| {
-            let Entry { qos, retain, details, .. } = find(session, self.serial)?;
-            Some(Receiver { session, qos: *qos, retain: *retain, details: details.clone() })
-        });
-        let receivers = Receivers { message: self.serial, size: self.size, list: list.collect() };
+    fn write_row(&self, receivers: Receivers, changes: &mut Changes) {
         self.note_row(&receivers);
         let cost = RECEIVER_COST * (4 + weigh_list(&receivers));
         changes.put(self.serial, TopicRow::Message(receivers), cost);
+    }
+
+    /// Returns those of the sessions that still have it.
+    fn find_remaining<'a>(
+        &self,
+        sessions: impl Iterator<Item = Serial>,
+        find: impl Fn(Serial, Serial) -> Option<&'a Entry>,
+        cost: &mut usize,
+    ) -> Receivers {
+        let list = sessions.filter_map(|session| {
+            *cost += SEARCH_COST;
+            let Entry { qos, retain, details, .. } = find(session, self.serial)?;
+            Some(Receiver { session, qos: *qos, retain: *retain, details: details.clone() })
+        });
+        Receivers { message: self.serial, size: self.size, list: list.collect() }
     }
 
     /// Reads from the disk unless somebody has the body in memory.
@@ -300,8 +307,8 @@ impl MessageStore {
             return self.spill(changes, find);
         };
         if let Some(message) = message.upgrade() {
-            changes.cost += sessions.len();
-            message.write_row(sessions.into_iter(), find, changes);
+            let remaining = message.find_remaining(sessions.into_iter(), find, &mut changes.cost);
+            message.write_row(remaining, changes);
         }
     }
 
@@ -317,7 +324,14 @@ impl MessageStore {
             self.journal_bytes -= cost_of(&receivers);
             if Rc::strong_count(&stored) > 1 {
                 self.count_spilled(&receivers);
-                stored.write_row(receivers.list.iter().map(|it| it.session), &find, changes);
+                // Offline sessions all keep their messages, and a search of their queues would take most of the time.
+                let remaining = if stored.weight.get() == weigh_list(&receivers) {
+                    Arc::unwrap_or_clone(receivers)
+                } else {
+                    let sessions = receivers.list.iter().map(|it| it.session);
+                    stored.find_remaining(sessions, &find, &mut changes.cost)
+                };
+                stored.write_row(remaining, changes);
                 changes.cost += stored.size;
                 changes.commit.bodies.insert(stored.serial, Some(body));
             }

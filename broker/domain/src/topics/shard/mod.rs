@@ -8,6 +8,7 @@
 //! | `connections`, `operations` | connects and resumes; the PUBLISH, SUBSCRIBE and other packets of a client |
 //! | `outbox`, `intake` | envelopes to and from the shards |
 //! | `session`, `subscriptions`, `delivery` | the life of a session, its filters, and the messages to its client |
+//! | `quota`, `throttle`, `turns` | the limits of each owner, and its share of the work |
 //! | `group`, `retained` | shared subscriptions; retained messages for new subscriptions |
 
 mod changes;
@@ -27,6 +28,7 @@ mod retained;
 mod route_set;
 mod session;
 mod subscriptions;
+mod throttle;
 mod turns;
 
 use std::any::Any;
@@ -107,7 +109,7 @@ pub struct Conditions {
     pub is_disk_full: bool,
     /// Time for a connection to resume after its channel or its leader is lost.
     pub patience_ms: u64,
-    /// The work for one [`Lane`] after which its other messages are postponed. The waiting forwards share it. A receiver costs 20.
+    /// The work for one [`Lane`] after which its other messages are postponed. The waiting forwards share it. A receiver costs 80.
     pub lane_cost_max: usize,
 }
 

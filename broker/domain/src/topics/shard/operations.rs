@@ -9,7 +9,7 @@ use crate::device_log::{Cause, Event};
 use crate::time::RunningMs;
 use crate::topics::connection::shrink_if_empty;
 use crate::topics::{
-    DropReason, EndReason, EnvelopeContent, FilterOutcome, Goodbye, Lane, Operation, Output, Owner,
+    DropReason, EndReason, EnvelopeContent, FilterOutcome, Goodbye, Lane, Operation, Output,
     RouteKey, Serial, TopicAction, TopicMessage, TopicSubscription, name,
 };
 
@@ -17,8 +17,8 @@ use crate::topics::{
 const TURN_COST: usize = 32 << 10;
 /// The longest time for which a SUBSCRIBE waits for earlier messages, a SUBACK for retained ones, and deliveries for a SUBACK, in milliseconds.
 const SUBSCRIBE_MS: u64 = 2000;
-/// Pause of a device that exceeds its rate, in milliseconds.
-pub(super) const THROTTLE_MS: u64 = 100;
+/// The filters that count as one message for a rate limit. All subscriptions of a device must not use up a low limit.
+const FILTERS_PER_MESSAGE: usize = 16;
 
 /// Executed operations that are not complete.
 pub(super) struct Unfinished {
@@ -73,7 +73,7 @@ impl Session {
         cost_max: usize,
         context: &mut Context,
     ) -> Option<(u64, Operation)> {
-        let attachment = self.attachment.as_mut()?;
+        let attachment = self.attachment.as_ref()?;
         let next = attachment.operations.front()?;
         // A client that does not wait for its SUBACK or PUBACK still expects the effects in order.
         let may_overlap = attachment.unfinished.back().is_none_or(|last| match next {
@@ -87,10 +87,11 @@ impl Session {
             return None;
         }
         let is_publish = matches!(next, Operation::Publish { .. });
+        let is_subscribe = matches!(next, Operation::Subscribe(_));
         let (published, until) = attachment.published;
         let is_turn_over = context.changes.cost >= cost_max;
         // The subscription would get the earlier messages of its own client.
-        let is_early = matches!(next, Operation::Subscribe(_))
+        let is_early = is_subscribe
             && context.conditions.now < until
             && context.outbox.has_pending(self.quota.lane, published, &mut context.changes.cost);
         if is_turn_over {
@@ -100,10 +101,10 @@ impl Session {
             self.wake_at(until, context);
         } else if is_publish && !context.has_outbox_room(&self.quota) {
             self.block(context);
-        } else if is_publish && self.quota.exceeds_rate(&context.conditions) {
+        } else if (is_publish || is_subscribe) && !self.passes_throttle(context) {
             self.report(Event::MessageDelayed, Cause::RateLimited, "free topics", context);
-            self.wake_at(context.after(THROTTLE_MS), context);
         } else {
+            let attachment = self.attachment.as_mut()?;
             let next = attachment.operations.pop_front()?;
             shrink_if_empty(&mut attachment.operations);
             attachment.taken += 1;
@@ -171,19 +172,10 @@ impl Session {
         before & bit != 0
     }
 
-    /// Counts a message for the limit of a device.
+    /// Counts a message for the rate limit of its owner.
     pub(super) fn count_rate(&self, message: &TopicMessage, context: &Context) {
-        if let Owner::Device(_) = self.record.key.owner {
-            let volume = Volume {
-                messages: 1,
-                bytes: (message.payload.len() + message.properties.len()) as u64,
-            };
-            self.quota.rate.borrow_mut().add(
-                volume,
-                context.conditions.device_rate,
-                context.conditions.now.0,
-            );
-        }
+        let bytes = (message.payload.len() + message.properties.len()) as u64;
+        self.quota.count_rate(Volume { messages: 1, bytes }, &context.conditions);
     }
 
     pub(super) fn publish(&mut self, mut message: Arc<TopicMessage>, context: &mut Context) {
@@ -249,6 +241,10 @@ impl Session {
         );
         // Also for those that are refused.
         context.changes.cost += 8 * RECEIVER_COST * all.len();
+        if is_new {
+            let messages = all.len().div_ceil(FILTERS_PER_MESSAGE) as u64;
+            self.quota.count_rate(Volume { messages, bytes: 0 }, &context.conditions);
+        }
         let outcomes = Vec::from_iter(all.into_iter().map(|subscription| {
             if !self.grants.admits(&self.record.key, &subscription.filter) {
                 FilterOutcome::NotAllowed

@@ -91,6 +91,11 @@ impl Queue {
         self.in_flight.binary_search_by_key(&message, |sent| sent.record.message).ok()
     }
 
+    /// The number of others that the removal of a message in flight moves.
+    pub(super) fn count_moves(&self, message: Serial) -> usize {
+        self.find(message).map_or(0, |at| at.min(self.in_flight.len() - at))
+    }
+
     pub(super) fn get_mut(&mut self, message: Serial) -> Option<&mut InFlight> {
         self.find(message).map(|at| &mut self.in_flight[at])
     }

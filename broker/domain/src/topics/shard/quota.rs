@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::messages::Entry;
+use super::throttle::Waiters;
 use super::{COMMIT_COST_MAX, Conditions, Context, TopicShard};
-use crate::device::rate_limit::Usage;
+use crate::device::rate_limit::{Usage, Volume};
 use crate::partition::KeyHash;
 use crate::time::RunningMs;
 use crate::topics::limits::{LARGE_WILLS_BYTES_MAX, SMALL_WILL_BYTES};
@@ -32,20 +33,42 @@ pub(super) struct Quota {
     pub(super) shared_subscriptions: Cell<usize>,
     /// The number of filters for each set of levels with `+`.
     pub(super) patterns: RefCell<BTreeMap<u32, usize>>,
-    /// Only for a device.
-    pub(super) rate: RefCell<Usage>,
+    rate: RefCell<Usage>,
+    pub(super) waiters: RefCell<Waiters>,
+    is_of_device: bool,
     /// The members of groups pay for their memory. They could otherwise fill one partition from all others.
     is_of_groups: bool,
 }
 
 impl Quota {
-    pub(super) fn exceeds_rate(&self, conditions: &Conditions) -> bool {
-        self.rate.borrow().exceeds(1, conditions.device_rate, conditions.now.0)
+    fn rate_max(&self, conditions: &Conditions) -> Volume {
+        if self.is_of_device {
+            conditions.device_rate
+        } else {
+            Volume { messages: conditions.settings.messages_per_minute_max, bytes: 0 }
+        }
     }
 
-    /// A will can wait neither for the rate of a device nor for room in the outbox.
+    pub(super) fn has_rate_limit(&self, conditions: &Conditions) -> bool {
+        !self.rate_max(conditions).is_zero()
+    }
+
+    pub(super) fn count_rate(&self, volume: Volume, conditions: &Conditions) {
+        self.rate.borrow_mut().add(volume, self.rate_max(conditions), conditions.now.0);
+    }
+
+    /// Whether the owner has used the allowance of this number of minutes.
+    fn has_used(&self, minutes: u64, conditions: &Conditions) -> bool {
+        self.rate.borrow().exceeds(minutes, self.rate_max(conditions), conditions.now.0)
+    }
+
+    pub(super) fn exceeds_rate(&self, conditions: &Conditions) -> bool {
+        self.has_used(1, conditions)
+    }
+
+    /// A will can wait neither for the rate nor for room in the outbox.
     pub(super) fn admits_will(&self, will: &Will, conditions: &Conditions) -> bool {
-        !self.rate.borrow().exceeds(2, conditions.device_rate, conditions.now.0)
+        !self.has_used(2, conditions)
             && (excess_of(will) == 0 || self.will_bytes.get() < LARGE_WILLS_BYTES_MAX)
     }
 }
@@ -84,6 +107,7 @@ impl Quotas {
             Rc::new(Quota {
                 lane: Lane::of(name),
                 payer: KeyHash::of(if founder.is_empty() { name } else { founder }),
+                is_of_device: matches!(key.owner, Owner::Device(_)),
                 is_of_groups: key.owner == Owner::Group,
                 ..Quota::default()
             })
@@ -101,10 +125,8 @@ impl Quotas {
     pub(super) fn sweep(&mut self, conditions: &Conditions) {
         if self.sweep_at <= conditions.now {
             self.sweep_at = RunningMs(conditions.now.0 + SWEEP_MS);
-            self.owners.retain(|_, quota| {
-                Rc::strong_count(quota) > 1
-                    || quota.rate.borrow().exceeds(0, conditions.device_rate, conditions.now.0)
-            });
+            self.owners
+                .retain(|_, quota| Rc::strong_count(quota) > 1 || quota.has_used(0, conditions));
         }
     }
 
@@ -196,6 +218,7 @@ impl TopicShard {
             }
             let mut freed = 0;
             while freed < excess.min(weight.div_ceil(2)).min(*total - level)
+                && self.context.changes.cost <= COMMIT_COST_MAX
                 && let Some(entry) = session.take_waiting().or_else(|| {
                     session.take_assigned(
                         session.queue.in_flight().front()?.record.message,

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::operations::THROTTLE_MS;
 use super::session::Session;
 use super::subscriptions::Subscriber;
 use super::turns::Turns;
@@ -73,19 +72,18 @@ impl Session {
     pub(super) fn wants_retained(&self, context: &Context) -> bool {
         self.subscriptions.unread().next().is_some()
             && self.attachment.is_some()
-            && !self.quota.exceeds_rate(&context.conditions)
             && self.queue.len()
                 < WAITING_MAX.min(context.conditions.settings.online_messages_max / 2)
             && self.queue.waiting_bytes() < WAITING_BYTES_MAX
     }
 
     pub(super) fn request_retained(&mut self, context: &mut Context) {
-        if self.wants_retained(context) && context.retained.waiting.insert(self.serial) {
-            context.retained.turns.push(self.quota.lane, self.serial);
-        } else if self.subscriptions.unread().next().is_some()
-            && self.quota.exceeds_rate(&context.conditions)
+        if self.wants_retained(context)
+            && !context.retained.waiting.contains(&self.serial)
+            && self.passes_throttle(context)
         {
-            self.wake_at(context.after(THROTTLE_MS), context);
+            context.retained.waiting.insert(self.serial);
+            context.retained.turns.push(self.quota.lane, self.serial);
         }
     }
 }

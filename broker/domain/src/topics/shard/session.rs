@@ -8,6 +8,7 @@ use super::group::Members;
 use super::queue::{InFlight, Queue};
 use super::quota::{Quota, excess_of};
 use super::subscriptions::Subscriptions;
+use super::throttle::Throttle;
 use super::{Context, RECEIVER_COST};
 use crate::HubError;
 use crate::device_log::{Cause, Event, Report};
@@ -43,6 +44,7 @@ pub(super) struct Session {
     pub(super) must_end: Option<EndReason>,
     /// Only in a group.
     pub(super) members: Option<Box<Members>>,
+    pub(super) throttle: Throttle,
 
     /// With the key of its row.
     will: Option<(Serial, Will)>,
@@ -97,6 +99,7 @@ impl Session {
             aborted: None,
             must_end: None,
             members: (record.key.owner == Owner::Group).then(Box::default),
+            throttle: Throttle::default(),
 
             will: None,
             needs_review: true,
@@ -201,6 +204,7 @@ impl Session {
         self.deliver(context)?;
         self.assign_to_members(context)?;
         self.request_retained(context);
+        self.review_throttle(context);
         if self.will_due().is_some_and(|due| due <= now) {
             self.publish_will(context);
         }
@@ -336,6 +340,7 @@ impl Session {
             context.failure = Some(error);
         }
         self.cancel_timer(context);
+        self.leave_throttle(context);
         self.members.iter().for_each(|members| members.discard_assignments(&mut context.changes));
         for entry in self.queue.into_entries() {
             if self.record.key.owner != Owner::Watch {
