@@ -4,7 +4,8 @@ import pytest
 
 from free_topics import allow, call
 from monitoring import problems
-from raw_mqtt5 import NO_LOCAL, PUBCOMP, PUBLISH
+from mqtt import packet, text
+from raw_mqtt5 import NO_LOCAL, PUBACK, PUBCOMP, PUBLISH
 from topic_site import PERSISTENT, Site, both_versions, numbers_of
 from transfers import cli
 from waiting import until
@@ -138,6 +139,24 @@ def test_the_rate_limit_of_an_account_delays_only_its_messages(hub, site):
     early = other.read_until()
     site.configure("topics", max_messages_per_minute=0)
     assert len(early) < 9 and numbers_of(early + other.read_until()) == list(range(9))
+
+
+def test_a_message_within_the_rate_limit_is_acknowledged_while_later_ones_wait(site):
+    site.configure("topics", max_messages_per_minute=2)
+    client = site.connect()
+    # In one write, so that the hub reads them together.
+    client.socket.sendall(b"".join(packet(0x32, text("a") + number.to_bytes(2) + b"\0") for number in range(1, 51)))
+    assert client.take_ack(PUBACK, 1) == 0
+
+
+def test_retained_messages_count_for_the_rate_limit(site):
+    site.connect().publish_all([(topic, "x") for topic in numbered("a", 200)], retain=True)
+    site.until_distributed()
+    site.configure("topics", max_messages_per_minute=10)
+    client = site.connect().subscribe("a/#", "+/+", "a/+", qos=0)
+    assert 0 < len(client.ping()) < 50
+    site.configure("topics", max_messages_per_minute=0)
+    assert all(client.next().retain for _ in range(600))
 
 
 def test_the_waiting_messages_of_a_disabled_device_are_not_published(hub, site, device):

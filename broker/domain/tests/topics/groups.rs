@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{login, subscribe};
+use crate::values::{SESSION_SECONDS, login, subscribe};
 
 const FILTER: &str = "$share/g/t";
 
@@ -66,6 +66,31 @@ fn members_that_hang_do_not_shrink_the_window_of_a_healthy_one() {
     }
     assert!((0..1000).all(|number| hub.publish("t", number, 0)));
     assert_eq!(hub.connections[healthy].waiting().len(), 256);
+}
+
+#[test]
+fn a_full_partition_drops_only_messages_that_members_which_hang_have_taken() {
+    let mut hub = SingleShard::new();
+    let healthy = add_member(&mut hub, 0);
+    let hanging = Vec::from_iter((1..=2).map(|id| add_member(&mut hub, id)));
+    assert!((0..24).all(|number| hub.publish("t", number, 64 << 10)));
+    hub.receive(healthy);
+    hub.wait(2);
+    // The group and the members each have a copy of 16 messages.
+    hub.conditions.settings.queued_bytes_max = 31 << 16;
+    for number in 24..60 {
+        assert!(hub.publish("t", number, 64 << 10));
+        assert_eq!(hub.receive(healthy), [number]);
+        hub.wait(2);
+    }
+    assert!(hub.drops[&DropReason::PartitionFull] <= 16, "{:?}", hub.drops);
+    // Its acknowledgements free the window of a member, also those of dropped messages.
+    assert_eq!(hub.receive(hanging[0]).len(), 8);
+    assert!((0..16).all(|number| hub.publish("t", number, 64 << 10)));
+    assert_eq!(hub.connections[hanging[0]].waiting().len(), 8);
+    hanging.into_iter().chain([healthy, 0]).for_each(|client| hub.disconnect(client));
+    hub.wait(u64::from(SESSION_SECONDS) + 2);
+    assert!(hub.disk.is_empty());
 }
 
 #[test]

@@ -12,7 +12,7 @@ use ironhub_domain::event::AuthMethod;
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::topics::{
     AccessList, Completion, ConnectionState, DropReason, EndReason, FilterOutcome, Goodbye, Grants,
-    Login, Operation, Qos, SessionKey, TopicAction, TopicMessage, Will, name,
+    Login, Operation, Owner, Qos, SessionKey, TopicAction, TopicMessage, Will, name,
 };
 use ironhub_wire::mqtt::packet::{self, Ack, AckKind, Delivery, PacketId, Publish};
 use ironhub_wire::mqtt::properties::Property;
@@ -172,6 +172,14 @@ struct Publisher {
 }
 
 impl Publisher {
+    fn has_rate_limit(&self) -> bool {
+        let settings = self.context.router.live_settings().load();
+        match self.key.owner {
+            Owner::Device(_) => !settings.device_rate.is_zero(),
+            _ => settings.topics.messages_per_minute_max > 0,
+        }
+    }
+
     fn check(&mut self, message: &TopicMessage) -> Result<Option<RetainedReservation>, Cause> {
         let router = &self.context.router;
         let access = router.topic_access();
@@ -305,12 +313,14 @@ impl OpenTopics {
         self.subscriptions.push_back((self.submit(operation), pending));
     }
 
-    /// Returns a channel that resolves at this count. If it `extends` the last one, that resolves only then.
+    /// Returns a channel that resolves at this count. If it `extends` the last one, that resolves only then. Under a rate limit, that could
+    /// take minutes, so each count gets its own channel.
     pub(super) fn notify_at(
         &mut self,
         count: u64,
         extends: bool,
     ) -> Option<oneshot::Receiver<D2cReply>> {
+        let extends = extends && !self.publisher.has_rate_limit();
         if let Some((last, _)) = self.acks.back_mut().filter(|_| extends) {
             *last = count;
             return None;

@@ -28,13 +28,15 @@ const MEMBER_BYTES_MAX: usize = 512 << 10;
 /// The messages that the members share equally, so that few stay with those that hang. For a member that has recently settled a message,
 /// only such members count. Those that hang therefore take nothing from its share.
 const SHARED_WINDOW: usize = 4096;
+/// The same for their size.
+const SHARED_BYTES: usize = 16 * MEMBER_BYTES_MAX;
 /// The number of settlements after which the count of the active members begins again.
 const PERIOD_SETTLEMENTS: u64 = 2 * SHARED_WINDOW as u64;
 
 struct Member {
     record: MemberRecord,
-    /// Its unsettled messages.
-    messages: BTreeSet<Serial>,
+    /// Of its unsettled messages.
+    sizes: BTreeMap<Serial, usize>,
     bytes: usize,
     /// That of its last settlement.
     period: Option<u64>,
@@ -61,8 +63,8 @@ pub(super) struct Members {
 
 #[derive(Clone, Copy)]
 pub(super) struct Assignment {
-    /// Of its row.
-    pub(super) key: Serial,
+    /// Of its row. `None` if the group has dropped the message.
+    pub(super) key: Option<Serial>,
     pub(super) member: Serial,
 }
 
@@ -76,8 +78,7 @@ impl Members {
     }
 
     pub(super) fn insert(&mut self, serial: Serial, record: MemberRecord) {
-        self.all
-            .insert(serial, Member { record, messages: BTreeSet::new(), bytes: 0, period: None });
+        self.all.insert(serial, Member { record, sizes: BTreeMap::new(), bytes: 0, period: None });
         self.by_address.insert(record.address, serial);
         self.online += usize::from(record.window > 0);
         self.available.extend((record.window > 0).then_some(serial));
@@ -88,7 +89,13 @@ impl Members {
         let member = self.all.remove(&serial)?;
         self.online -= usize::from(member.record.window > 0);
         self.available.remove(&serial);
-        self.orphans.extend(member.messages);
+        for message in member.sizes.into_keys() {
+            if self.assignments.get(&message).is_some_and(|it| it.key.is_some()) {
+                self.orphans.insert(message);
+            } else {
+                self.assignments.remove(&message);
+            }
+        }
         Some(serial)
     }
 
@@ -103,7 +110,7 @@ impl Members {
     pub(super) fn add_assignment(&mut self, message: &StoredMessage, assignment: Assignment) {
         self.assignments.insert(message.serial, assignment);
         if let Some(member) = self.all.get_mut(&assignment.member) {
-            member.messages.insert(message.serial);
+            member.sizes.insert(message.serial, message.size);
             member.bytes += message.size;
             self.update_room(assignment.member);
         } else {
@@ -112,15 +119,23 @@ impl Members {
     }
 
     /// Returns the key of its row.
-    fn remove_assignment(&mut self, message: &StoredMessage) -> Option<Serial> {
-        let assignment = self.assignments.remove(&message.serial)?;
-        self.orphans.remove(&message.serial);
+    fn remove_assignment(&mut self, message: Serial) -> Option<Serial> {
+        let assignment = self.assignments.remove(&message)?;
+        self.orphans.remove(&message);
         if let Some(member) = self.all.get_mut(&assignment.member) {
-            member.messages.remove(&message.serial);
-            member.bytes -= message.size;
+            member.bytes -= member.sizes.remove(&message).unwrap_or_default();
             self.update_room(assignment.member);
         }
-        Some(assignment.key)
+        assignment.key
+    }
+
+    /// For a dropped message. It stays in the window of its member, which would otherwise get the next one although it hangs.
+    fn take_row(&mut self, message: Serial) -> Option<Serial> {
+        if self.orphans.contains(&message) {
+            self.remove_assignment(message)
+        } else {
+            self.assignments.get_mut(&message)?.key.take()
+        }
     }
 
     fn period(&self) -> u64 {
@@ -144,7 +159,8 @@ impl Members {
         let active = self.active.max(self.formerly_active);
         let sharers = if is_active { active.min(self.online) } else { self.online };
         let window = SHARED_WINDOW.div_ceil(sharers.max(1)).min(member.record.window.into());
-        if member.messages.len() < window && member.bytes < MEMBER_BYTES_MAX {
+        let bytes_max = SHARED_BYTES.div_ceil(sharers.max(1)).min(MEMBER_BYTES_MAX);
+        if member.sizes.len() < window && member.bytes < bytes_max {
             self.available.insert(serial);
         } else {
             self.available.remove(&serial);
@@ -153,7 +169,10 @@ impl Members {
 
     /// For the end of the group.
     pub(super) fn discard_assignments(&self, changes: &mut Changes) {
-        self.assignments.values().for_each(|assignment| changes.discard(assignment.key, false));
+        self.assignments
+            .values()
+            .filter_map(|it| it.key)
+            .for_each(|key| changes.discard(key, false));
     }
 }
 
@@ -208,28 +227,37 @@ impl TopicShard {
 
     pub(super) fn take_settlement(&mut self, lock: GroupLock) {
         let Some(group) = self.sessions.get_mut(&lock.group) else { return };
-        group.members.as_mut().and_then(|members| members.note_settlement(lock.message));
-        if let Some(entry) = group.take_assigned(lock.message, &mut self.context) {
+        let Some(members) = &mut group.members else { return };
+        members.note_settlement(lock.message);
+        if let Some(key) = members.remove_assignment(lock.message)
+            && let Some(entry) = group.take_assigned(lock.message, key, &mut self.context)
+        {
             group.release(entry, &mut self.context);
-            group.wake(&mut self.context);
         }
+        group.wake(&mut self.context);
     }
 }
 
 impl Session {
-    /// Removes a message in flight from a group.
-    pub(super) fn take_assigned(
+    /// Removes a message in flight from a group, and deletes the row of its assignment.
+    fn take_assigned(
         &mut self,
         message: Serial,
+        key: Serial,
         context: &mut Context,
     ) -> Option<Entry> {
-        let members = self.members.as_mut()?;
+        context.changes.delete(key);
         context.changes.cost += self.queue.count_moves(message) / 16;
-        let sent = self.queue.remove(message)?;
-        if let Some(key) = members.remove_assignment(&sent.entry.message) {
-            context.changes.delete(key);
-        }
-        Some(sent.entry)
+        Some(self.queue.remove(message)?.entry)
+    }
+
+    /// For a full partition: takes the oldest message in flight of a group whose members hold more than is waiting. The waiting messages
+    /// must not pay for members that hang.
+    pub(super) fn take_held(&mut self, context: &mut Context) -> Option<Entry> {
+        let is_cause = self.queue.in_flight_bytes() >= self.queue.waiting_bytes();
+        let message = self.queue.in_flight().front().filter(|_| is_cause)?.record.message;
+        let key = self.members.as_mut()?.take_row(message)?;
+        self.take_assigned(message, key, context)
     }
 
     pub(super) fn assign_to_members(&mut self, context: &mut Context) -> Result<(), HubError> {
@@ -267,11 +295,10 @@ impl Session {
             return Err(HubError::Internal("a group has lost a message".into()));
         };
         let changes = &mut context.changes;
-        let key =
-            members.remove_assignment(&entry.message).unwrap_or_else(|| changes.next_serial());
+        let key = members.remove_assignment(message).unwrap_or_else(|| changes.next_serial());
         let record = AssignmentRecord { group: self.serial, message, member };
         changes.put(key, TopicRow::Assignment(record), 64);
-        members.add_assignment(&entry.message, Assignment { key, member });
+        members.add_assignment(&entry.message, Assignment { key: Some(key), member });
         members.last_turn = member;
         let MemberRecord { address, connection, .. } = members.all[&member].record;
         let lock = GroupLock {

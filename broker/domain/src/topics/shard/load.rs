@@ -118,7 +118,7 @@ impl ShardLoader {
             }
             TopicRow::Assignment(AssignmentRecord { group, message, member }) => {
                 sessions.get(&group)?;
-                self.assignments.insert((group, message), Assignment { key, member });
+                self.assignments.insert((group, message), Assignment { key: Some(key), member });
             }
             TopicRow::Journal(messages) => {
                 let added = Vec::from_iter(messages.into_iter().map(|(body, receivers)| {

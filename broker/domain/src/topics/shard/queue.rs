@@ -76,6 +76,10 @@ impl Queue {
         &self.in_flight
     }
 
+    pub(super) fn in_flight_bytes(&self) -> usize {
+        self.in_flight_bytes
+    }
+
     pub(super) fn send(&mut self, entry: Entry, record: InFlightRecord) {
         self.in_flight_bytes += entry.message.size;
         self.in_flight.push_back(InFlight {

@@ -41,16 +41,12 @@ pub(super) struct Quota {
 }
 
 impl Quota {
-    fn rate_max(&self, conditions: &Conditions) -> Volume {
+    pub(super) fn rate_max(&self, conditions: &Conditions) -> Volume {
         if self.is_of_device {
             conditions.device_rate
         } else {
             Volume { messages: conditions.settings.messages_per_minute_max, bytes: 0 }
         }
-    }
-
-    pub(super) fn has_rate_limit(&self, conditions: &Conditions) -> bool {
-        !self.rate_max(conditions).is_zero()
     }
 
     pub(super) fn count_rate(&self, volume: Volume, conditions: &Conditions) {
@@ -66,9 +62,14 @@ impl Quota {
         self.has_used(1, conditions)
     }
 
+    /// Only work that is counted after it has passed the throttle can cause this: wills, and pages of retained messages.
+    pub(super) fn far_exceeds_rate(&self, conditions: &Conditions) -> bool {
+        self.has_used(2, conditions)
+    }
+
     /// A will can wait neither for the rate nor for room in the outbox.
     pub(super) fn admits_will(&self, will: &Will, conditions: &Conditions) -> bool {
-        !self.has_used(2, conditions)
+        !self.far_exceeds_rate(conditions)
             && (excess_of(will) == 0 || self.will_bytes.get() < LARGE_WILLS_BYTES_MAX)
     }
 }
@@ -219,12 +220,8 @@ impl TopicShard {
             let mut freed = 0;
             while freed < excess.min(weight.div_ceil(2)).min(*total - level)
                 && self.context.changes.cost <= COMMIT_COST_MAX
-                && let Some(entry) = session.take_waiting().or_else(|| {
-                    session.take_assigned(
-                        session.queue.in_flight().front()?.record.message,
-                        &mut self.context,
-                    )
-                })
+                && let Some(entry) =
+                    session.take_held(&mut self.context).or_else(|| session.take_waiting())
             {
                 freed += weigh(&entry);
                 session.drop_entry(entry, DropReason::PartitionFull, &mut self.context);

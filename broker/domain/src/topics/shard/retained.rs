@@ -109,6 +109,11 @@ impl TopicShard {
                 continue;
             }
             let before = queries.len();
+            // A page is counted only afterwards, so it has at most the allowance of six seconds.
+            let messages_max = match session.quota.rate_max(&context.conditions).messages {
+                0 => messages_max,
+                rate => messages_max.min(rate.div_ceil(10) as usize),
+            };
             for (subscription, record) in session.subscriptions.unread().take(SESSION_QUERIES_MAX) {
                 let (filter, after) = (
                     record.subscription.filter.clone(),
@@ -164,7 +169,9 @@ impl TopicShard {
             .subscriptions
             .get(read.subscription)
             .filter(|record| record.retained_after.as_ref() == Some(&read.after));
-        let Some(record) = record.filter(|_| session.wants_retained(context)).cloned() else {
+        let has_room =
+            session.wants_retained(context) && !session.quota.far_exceeds_rate(&context.conditions);
+        let Some(record) = record.filter(|_| has_room).cloned() else {
             return Ok(true);
         };
         // A live message can also be the older one, if it was late. A second read is certain to be newer than it.

@@ -200,6 +200,8 @@ impl Session {
                 context,
             );
         }
+        // Under a rate limit, later messages of the client must not always go first.
+        self.request_retained(context);
         self.run_operations(context);
         self.deliver(context)?;
         self.assign_to_members(context)?;

@@ -22,7 +22,7 @@ pub(super) struct Throttle {
 impl Session {
     /// Whether the session may do something that counts for the rate. Otherwise it gets a turn when that may have changed.
     pub(super) fn passes_throttle(&mut self, context: &mut Context) -> bool {
-        if !self.quota.has_rate_limit(&context.conditions) {
+        if self.quota.rate_max(&context.conditions).is_zero() {
             return true;
         }
         let mut waiters = self.quota.waiters.borrow_mut();
