@@ -201,8 +201,10 @@ mod tests {
 
     #[test]
     fn many_connections_of_a_group_do_not_delay_another_group() {
+        // The turns belong to a thread, and do not survive the end of its runtime.
         for kind in [Kind::Device, Kind::Account] {
-            actix_rt::System::new().block_on(compare_groups(kind));
+            let run = move || actix_rt::System::new().block_on(compare_groups(kind));
+            std::thread::spawn(run).join().unwrap();
         }
     }
 
