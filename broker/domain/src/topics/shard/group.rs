@@ -28,17 +28,17 @@ const MEMBER_BYTES_MAX: usize = 512 << 10;
 /// The messages that the members share equally, so that few stay with those that hang. For a member that has recently settled a message,
 /// only such members count. Those that hang therefore take nothing from its share.
 const SHARED_WINDOW: usize = 4096;
-/// The same for their size.
+/// The bytes in flight that the members share in the same way.
 const SHARED_BYTES: usize = 16 * MEMBER_BYTES_MAX;
 /// The number of settlements after which the count of the active members begins again.
 const PERIOD_SETTLEMENTS: u64 = 2 * SHARED_WINDOW as u64;
 
 struct Member {
     record: MemberRecord,
-    /// Of its unsettled messages.
+    /// The size of each unsettled message, in bytes.
     sizes: BTreeMap<Serial, usize>,
     bytes: usize,
-    /// That of its last settlement.
+    /// The period in which it last settled a message.
     period: Option<u64>,
 }
 
@@ -63,7 +63,7 @@ pub(super) struct Members {
 
 #[derive(Clone, Copy)]
 pub(super) struct Assignment {
-    /// Of its row. `None` if the group has dropped the message.
+    /// The key of its row. `None` if the group has dropped the message.
     pub(super) key: Option<Serial>,
     pub(super) member: Serial,
 }
