@@ -127,6 +127,13 @@ impl PartitionLayout {
         if partition.exists(self.active) { partition } else { key.partition(self.total() / 2) }
     }
 
+    /// The number of partitions that would have all keys if each had as many as this one. It doubles with the split of this partition.
+    pub fn modulus_of(&self, partition: PartitionId) -> u32 {
+        let next = Split { parent: partition, modulus: self.total() };
+        let is_waiting = partition.exists(self.total() / 2) && !self.includes(next);
+        if is_waiting { self.total() / 2 } else { self.total() }
+    }
+
     /// The partitions that can have events of a device, the current one first.
     pub fn list_history(&self, key: KeyHash) -> Vec<PartitionId> {
         let all = (0..=self.first_terms.len())
@@ -242,6 +249,7 @@ mod tests {
     fn a_split_moves_keys_only_from_the_parent_to_its_child() {
         for first in [1, 3, 4] {
             let mut layout = PartitionLayout::new(first);
+            assert!(PartitionId::devices(first).all(|id| layout.modulus_of(id) == first));
             let mut histories =
                 Vec::from_iter(hash_devices(500).map(|key| (key, vec![key.partition(first)])));
             for count in [2 * first, 4 * first, 8 * first] {
@@ -253,7 +261,11 @@ mod tests {
                         layout.splits_of(split.parent).find(|next| !layout.includes(*next)),
                         Some(split)
                     );
+                    assert_eq!(layout.modulus_of(split.parent), count / 2);
                     layout.active += 1;
+                    for partition in [split.parent, split.child()] {
+                        assert_eq!(layout.modulus_of(partition), count);
+                    }
                     for (key, history) in &mut histories {
                         if key.partition(count) == split.child() {
                             assert_eq!(history[0], split.parent);

@@ -89,6 +89,20 @@ fn the_clients_of_an_account_above_its_rate_limit_take_turns() {
 }
 
 #[test]
+fn under_a_rate_limit_retained_messages_go_before_the_later_messages_of_their_client() {
+    let mut hub = SingleShard::new();
+    hub.conditions.settings.messages_per_minute_max = 6;
+    let client = hub.connect(login("a", "1"));
+    let send = || publish(message("t", 0, 0).into(), 0);
+    assert!((0..6).all(|_| hub.execute(client, send()).is_some()));
+    hub.connections[client].submit(subscribe("u", Qos::AtMostOnce));
+    (0..20).for_each(|_| _ = hub.connections[client].submit(send()));
+    // One step passes the limit every 10 seconds.
+    hub.wait(35);
+    assert_eq!(hub.retained_reads, 1);
+}
+
+#[test]
 fn the_deliveries_of_a_message_count_for_its_account() {
     let mut hub = SingleShard::new();
     for id in 0..100 {
@@ -98,6 +112,22 @@ fn the_deliveries_of_a_message_count_for_its_account() {
     hub.conditions.lane_cost_max = 15_000;
     hub.shard.accept(forward(PartitionId::Device(1), 1..=5));
     assert_eq!(hub.shard.work(hub.conditions).unwrap().forwards, [[3, 4, 5].map(Serial)]);
+}
+
+#[test]
+fn a_flood_that_fills_the_journal_does_not_delay_the_retained_messages_of_others() {
+    let mut hub = SingleShard::new();
+    for id in 0..1000 {
+        let client = hub.add_subscriber(login("s", &id.to_string()), "t");
+        hub.disconnect(client);
+    }
+    let client = hub.connect(login("a", "1"));
+    // The journal holds about 500 of them.
+    hub.shard.accept(forward(PartitionId::Device(1), 1..=5000));
+    assert!((0..100).all(|_| hub.step()));
+    hub.connections[client].submit(subscribe("u", Qos::AtMostOnce));
+    assert!((0..10).all(|_| hub.step()));
+    assert!(hub.connections[client].take_completion().is_some());
 }
 
 /// Returns a hub with a subscriber, and the lane of the account `z`.

@@ -94,6 +94,28 @@ fn a_full_partition_drops_only_messages_that_members_which_hang_have_taken() {
 }
 
 #[test]
+fn many_members_that_hang_hold_only_8_mib_together() {
+    let mut hub = SingleShard::new();
+    let hanging = Vec::from_iter((0..64).map(|id| add_member(&mut hub, id)));
+    assert!((0..200).all(|number| hub.publish("t", number, 64 << 10)));
+    let held = hanging.into_iter().map(|member| hub.connections[member].waiting().len());
+    assert_eq!(held.sum::<usize>() * (64 << 10), 8 << 20);
+}
+
+#[test]
+fn a_full_partition_drops_the_messages_that_members_hold_before_those_that_wait() {
+    let mut hub = SingleShard::new();
+    (0..2).for_each(|id| _ = add_member(&mut hub, id));
+    assert!((0..20).all(|number| hub.publish("t", number, 64 << 10)));
+    // The group and the members each have a copy of 16 messages, and 4 wait.
+    hub.conditions.settings.queued_bytes_max = 35 << 16;
+    hub.wait(2);
+    assert!(hub.drops.contains_key(&DropReason::PartitionFull));
+    let healthy = add_member(&mut hub, 2);
+    assert_eq!(hub.receive(healthy), [16, 17, 18, 19]);
+}
+
+#[test]
 fn the_row_of_a_group_does_not_grow_with_the_messages_that_its_members_hold() {
     let mut hub = SingleShard::new();
     add_member(&mut hub, 0);

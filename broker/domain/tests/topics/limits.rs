@@ -41,11 +41,44 @@ fn subscriptions_are_limited_but_can_be_replaced() {
 }
 
 #[test]
-fn an_account_leaves_memory_for_the_others() {
+fn an_account_leaves_memory_for_the_others_also_if_the_limit_shrinks() {
+    for later_max in [100_000, 40_000] {
+        let mut hub = SingleShard::new();
+        hub.conditions.memory_max = 100_000;
+        assert!((0..100).any(|at| hub.subscribe(0, &at.to_string()) == FilterOutcome::OverQuota));
+        hub.conditions.memory_max = later_max;
+        hub.add_subscriber(login("a", "1"), "t");
+        assert_eq!(hub.subscribe(0, "t"), FilterOutcome::OverQuota);
+    }
+}
+
+#[test]
+fn an_account_does_not_get_its_excess_back() {
     let mut hub = SingleShard::new();
-    hub.conditions.memory_max = 100_000;
-    assert!((0..100).any(|at| hub.subscribe(0, &at.to_string()) == FilterOutcome::OverQuota));
-    hub.add_subscriber(login("a", "1"), "t");
+    hub.conditions.memory_max = 200_000;
+    let fill = |hub: &mut SingleShard, client| {
+        (0..1000)
+            .take_while(|at| hub.subscribe(client, &at.to_string()) == FilterOutcome::Done)
+            .count()
+    };
+    let clean = Login { expiry_seconds: 0, ..login("a", "1") };
+    let first = hub.connect(clean.clone());
+    let before = fill(&mut hub, first);
+    hub.conditions.memory_max /= 2;
+    hub.disconnect(first);
+    let second = hub.connect(clean);
+    assert!(fill(&mut hub, second) <= before / 2);
+}
+
+#[test]
+fn the_journal_of_a_shard_with_little_memory_is_short() {
+    let mut hub = SingleShard::new();
+    hub.conditions.memory_max = 16 << 20;
+    let client = hub.add_subscriber(login("a", "1"), "t");
+    hub.disconnect(client);
+    assert!((0..40).all(|number| hub.publish("t", number, 100_000)));
+    // A body gets its own row when it leaves the journal.
+    assert_eq!(hub.disk.bodies.borrow().len(), 30);
 }
 
 #[test]

@@ -17,6 +17,7 @@ pub struct SingleShard {
     pub conditions: Conditions,
     pub connections: Vec<ConnectionState>,
     pub drops: BTreeMap<DropReason, u64>,
+    pub retained_reads: usize,
     /// Envelopes then stay in the outbox.
     pub is_cut_off: bool,
     pub disk: Disk,
@@ -32,6 +33,7 @@ impl SingleShard {
             conditions: conditions(0),
             connections: Vec::new(),
             drops: BTreeMap::new(),
+            retained_reads: 0,
             is_cut_off: false,
             disk,
             routes: RouteTable::default(),
@@ -120,6 +122,7 @@ impl SingleShard {
             shard.routes().end_change();
         }
         if let Some(queries) = shard.begin_retained_read() {
+            self.retained_reads += queries.len();
             shard.end_retained_read(vec![RetainedPage::default(); queries.len()]);
         }
         if !self.is_cut_off

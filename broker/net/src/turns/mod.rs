@@ -208,6 +208,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_account_gets_the_time_of_a_policy_only_if_thousands_of_connections_wait() {
+        let share_after = |waiters| {
+            let turns = Turns::default();
+            turns.waiting.replace(vec![Waker::noop().clone(); waiters]);
+            turns.begin_round();
+            turns.find_share(Kind::Account)
+        };
+        assert_eq!([0, 1000].map(share_after), [DEVICE_MICROS; 2]);
+        assert_eq!(share_after(5000), POLICY_MICROS / 2);
+        assert_eq!(share_after(50_000), POLICY_MICROS);
+    }
+
     async fn compare_groups(kind: Kind) {
         const HOSTILE: u32 = 50;
         const ROUNDS: u32 = 40;

@@ -13,7 +13,7 @@ use ironhub_api::commands::TopicCommand;
 use ironhub_api::records::Record;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::NodeId;
+use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::time::RunningMs;
 use ironhub_domain::topics::{
     ChannelId, Commit, Conditions, ConnectionId, EnvelopeContent, Forward, Input, RouteKey, Serial,
@@ -152,7 +152,8 @@ impl ShardTask {
             let may_resume = leader.state.may_move()
                 || context.partition().has_peers()
                 || leader.facts().clock_seconds() > patience.as_secs();
-            match read_conditions(&leader, if may_resume { patience } else { Duration::ZERO }) {
+            let patience = if may_resume { patience } else { Duration::ZERO };
+            match read_conditions(&leader, context.id(), patience) {
                 Some(conditions) => break conditions,
                 None => sleep(RETRY_PAUSE).await,
             }
@@ -182,7 +183,8 @@ impl ShardTask {
     }
 
     fn work(&mut self) -> Result<Next, HubError> {
-        let Some(conditions) = read_conditions(&self.leader, self.patience) else {
+        let Some(conditions) = read_conditions(&self.leader, self.context.id(), self.patience)
+        else {
             self.lacked_facts = true;
             return Ok(Next::Wait(Some(RETRY_PAUSE)));
         };
@@ -294,11 +296,15 @@ impl ShardTask {
 }
 
 /// Returns `None` while this node may have outdated rules.
-fn read_conditions(leader: &Leader, patience: Duration) -> Option<Conditions> {
+fn read_conditions(
+    leader: &Leader,
+    partition: PartitionId,
+    patience: Duration,
+) -> Option<Conditions> {
     let facts = Some(leader.facts()).filter(|_| leader.has_facts())?;
     let settings = facts.settings.load();
-    // The shards also fit while one node is down.
-    let shards = (leader.partition_count() as usize)
+    // The shards also fit while one node is down. In a doubling, each keeps its memory until half of its sessions have left.
+    let shards = (leader.state.layout().modulus_of(partition) as usize)
         .div_ceil(leader.state.links.network.others().len().max(1));
     Some(Conditions {
         now: clock::running_time()?,

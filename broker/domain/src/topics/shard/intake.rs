@@ -94,9 +94,8 @@ impl TopicShard {
 
     pub(super) fn take_envelope(&mut self) -> Result<bool, HubError> {
         let cost_max = self.context.conditions.lane_cost_max / self.incoming.len().max(1);
-        let Some(incoming) =
-            self.incoming.front_mut().filter(|_| !self.context.messages.is_journal_full())
-        else {
+        let must_wait = self.context.messages.is_journal_full() || self.context.retained.go_first();
+        let Some(incoming) = self.incoming.front_mut().filter(|_| !must_wait) else {
             return Ok(false);
         };
         // Also without a subscriber: only the commit proves that no other leader has a newer one.
@@ -130,6 +129,7 @@ impl TopicShard {
         }
         *self.incoming[0].costs.entry(lane).or_default() +=
             self.context.changes.cost.saturating_sub(uncounted) + DELIVERY_COST * deliveries;
+        self.context.retained.have_next_turn = self.context.messages.is_journal_full();
         Ok(true)
     }
 

@@ -17,6 +17,8 @@ use crate::topics::{
 const JOURNAL_MS: u64 = 1000;
 /// The size of the journal above which this happens earlier.
 const JOURNAL_BYTES_MAX: usize = 8 << 20;
+/// On a small node with many partitions, the journals must fit the memory together. Each gets this part of that of its shard.
+const JOURNAL_MEMORY_PART: usize = 16;
 
 /// The weight of a stored list of receivers that is never worth shortening.
 const SHORT_LIST_WEIGHT: usize = 32;
@@ -159,6 +161,7 @@ pub(super) struct MessageStore {
     new: Vec<JournalEntry>,
     journal: VecDeque<JournalRow>,
     journal_bytes: usize,
+    journal_bytes_max: usize,
     /// The messages up to this one have left the journal.
     spilled_through: Serial,
     /// Of the messages outside the journal.
@@ -276,8 +279,13 @@ impl MessageStore {
         });
     }
 
+    /// `memory_max` is that of the shard.
+    pub(super) fn limit_journal(&mut self, memory_max: usize) {
+        self.journal_bytes_max = JOURNAL_BYTES_MAX.min(memory_max / JOURNAL_MEMORY_PART);
+    }
+
     pub(super) fn is_journal_full(&self) -> bool {
-        self.journal_bytes > JOURNAL_BYTES_MAX
+        self.journal_bytes > self.journal_bytes_max
     }
 
     pub(super) fn due(&self) -> Option<RunningMs> {

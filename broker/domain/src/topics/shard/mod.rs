@@ -233,6 +233,7 @@ impl TopicShard {
         let context = &mut self.context;
         let before = std::mem::replace(&mut context.conditions, conditions);
         context.quotas.sweep(&context.conditions);
+        context.messages.limit_journal(context.conditions.memory_max);
         if !Arc::ptr_eq(&before.access, &context.conditions.access) {
             self.sessions.values_mut().for_each(|session| session.request_review(context));
         }

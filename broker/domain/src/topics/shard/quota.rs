@@ -84,6 +84,9 @@ pub(super) struct Quotas {
     sweep_at: RunningMs,
     owners: BTreeMap<String, Rc<Quota>>,
     memory: usize,
+    /// The most that one owner gets, and the part of `memory` by which owners exceed it.
+    share: usize,
+    excess: usize,
 }
 
 impl Quotas {
@@ -124,6 +127,11 @@ impl Quotas {
     }
 
     pub(super) fn sweep(&mut self, conditions: &Conditions) {
+        let share = conditions.memory_max / 2 / 4 * 3;
+        if std::mem::replace(&mut self.share, share) != share {
+            let clients = self.owners.values().filter(|quota| !quota.is_of_groups);
+            self.excess = clients.map(|quota| quota.memory.get().saturating_sub(share)).sum();
+        }
         if self.sweep_at <= conditions.now {
             self.sweep_at = RunningMs(conditions.now.0 + SWEEP_MS);
             self.owners
@@ -132,21 +140,30 @@ impl Quotas {
     }
 
     pub(super) fn charge(&mut self, quota: &Quota, bytes: usize) {
-        self.memory += if quota.is_of_groups { 0 } else { bytes };
-        quota.memory.update(|memory| memory + bytes);
+        self.set_memory(quota, quota.memory.get() + bytes);
     }
 
     pub(super) fn refund(&mut self, quota: &Quota, bytes: usize) {
-        self.memory -= if quota.is_of_groups { 0 } else { bytes };
-        quota.memory.update(|memory| memory - bytes);
+        self.set_memory(quota, quota.memory.get() - bytes);
+    }
+
+    fn set_memory(&mut self, quota: &Quota, new: usize) {
+        let old = quota.memory.replace(new);
+        if !quota.is_of_groups {
+            self.memory = self.memory + new - old;
+            self.excess =
+                self.excess + new.saturating_sub(self.share) - old.saturating_sub(self.share);
+        }
     }
 }
 
-/// Half of the memory is for sessions and subscriptions, a quarter for queues, and a quarter for the outbox.
+/// Half of the memory is for sessions and subscriptions, a quarter for queues, and at most a quarter for the outbox.
 impl Context {
-    /// One owner gets at most three quarters of the memory that other owners do not use.
+    /// One owner gets at most three quarters of the memory that other owners do not use. It can have more if the limit has shrunk, as
+    /// after an uneven split. That excess does not count for the others.
     pub(super) fn has_memory(&self, quota: &Quota, bytes: usize) -> bool {
-        self.quotas.memory + bytes + quota.memory.get() / 3 <= self.conditions.memory_max / 2
+        let used = self.quotas.memory - self.quotas.excess;
+        used + bytes + quota.memory.get() / 3 <= self.conditions.memory_max / 2
     }
 
     pub(super) fn has_outbox_room(&self, quota: &Quota) -> bool {

@@ -35,6 +35,8 @@ pub(super) struct RetainedReads {
     waiting: BTreeSet<Serial>,
     running: VecDeque<Read>,
     pages: VecDeque<RetainedPage>,
+    /// An envelope has filled the journal. The next room is for a page, which would otherwise wait for the end of a flood.
+    pub(super) have_next_turn: bool,
     /// The subscriptions whose last page was in doubt.
     pub(super) rereading: BTreeSet<Serial>,
     /// For the sessions of the running reads: the hashes of topic and payload of the retained messages that they have got live since.
@@ -45,6 +47,11 @@ pub(super) struct RetainedReads {
 impl RetainedReads {
     pub(super) fn has_pages(&self) -> bool {
         !self.pages.is_empty()
+    }
+
+    /// Whether envelopes must wait for a page.
+    pub(super) fn go_first(&self) -> bool {
+        self.have_next_turn && self.has_pages()
     }
 
     pub(super) fn note_live(&mut self, message: &TopicMessage, receivers: &[Receiver]) {
@@ -161,6 +168,7 @@ impl TopicShard {
         else {
             return Ok(false);
         };
+        context.retained.have_next_turn = false;
         let Some(read) = context.retained.running.pop_front() else { return Ok(true) };
         let Some(session) = self.sessions.get_mut(&read.session) else { return Ok(true) };
         session.review(context);
