@@ -41,8 +41,8 @@ const TICK: Duration = Duration::from_secs(1);
 const NEW_INPUTS_MAX: usize = 1024;
 /// About 6,500 receivers, which take a few milliseconds.
 const LANE_COST_MAX: usize = 512 << 10;
-/// Enough for the largest messages, also on a small node with many partitions.
-const MEMORY_MIN: usize = 32 << 20;
+/// Enough for the largest messages, also on a small node with many partitions. With more, 32 shards would not fit into 1 GiB.
+const MEMORY_MIN: usize = 16 << 20;
 
 /// The sender of a forward. It also waits for the routes of the groups that its members have joined.
 struct Forwarder {
