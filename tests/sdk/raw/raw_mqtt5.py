@@ -131,13 +131,15 @@ def decode(first, body, version):
 class Client:
     """One connection with `version` 3 (MQTT 3.1.1) or 5. Further keyword arguments are properties, which version 3 omits."""
 
-    def __init__(self, hub, version=5):
+    def __init__(self, hub, version=5, tls=True):
         self.version = version
         self.unread = []
         self.ids = itertools.cycle(range(1, 65536))
-        plain = socket.create_connection((hub.hostname, 8883), LIMIT)
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket = ssl.create_default_context(cafile=hub.ca).wrap_socket(plain, server_hostname=hub.hostname)
+        self.socket = socket.create_connection((hub.hostname, 8883 if tls else 1883), LIMIT)
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            context = ssl.create_default_context(cafile=hub.ca)
+            self.socket = context.wrap_socket(self.socket, server_hostname=hub.hostname)
         self.stream = self.socket.makefile("rb")
 
     def encode(self, properties):

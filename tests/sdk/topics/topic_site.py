@@ -32,8 +32,9 @@ def numbers_of(messages):
 class Site:
     """Creates an account that may use all free topics."""
 
-    def __init__(self, hub):
+    def __init__(self, hub, tls=True):
         self.hub = hub
+        self.tls = tls
         self.name = f"site-{next(names)}"
         self.who = f"account:{self.name}"
         self.clients = []
@@ -43,7 +44,7 @@ class Site:
         allow(hub, self.who, "#")
 
     def open(self, version, node):
-        self.clients.append(Client(self.hub.at(node) if node else self.hub, version))
+        self.clients.append(Client(self.hub.at(node) if node else self.hub, version, self.tls))
         return self.clients[-1]
 
     def connect(self, client_id=None, version=5, node=None, password=PASSWORD, **options):
