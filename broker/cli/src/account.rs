@@ -96,7 +96,7 @@ pub struct CreateArgs {
     /// Apply the rules for group:NAME; can be repeated
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     group: Vec<String>,
-    /// Grant every filter, such as #, and deliver only the allowed topics, as mosquitto does
+    /// Grant every filter that is not shared, such as #, and deliver only the allowed topics
     #[arg(long)]
     wide_filters: bool,
     #[command(flatten)]
@@ -115,7 +115,7 @@ pub struct UpdateArgs {
     /// Remove the account from all groups
     #[arg(long, group = "change", conflicts_with = "group")]
     no_groups: bool,
-    /// Grant every filter, such as #, and deliver only the allowed topics, as mosquitto does
+    /// Grant every filter that is not shared, such as #, and deliver only the allowed topics
     #[arg(long, group = "change", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     wide_filters: Option<bool>,
     #[command(flatten)]

@@ -215,7 +215,14 @@ def test_an_import_grants_no_more_than_mosquitto_and_reports_the_rest(hub, impor
         ann.publish("site/safe")
         ann.publish("site/open/door")
         assert bob.next().topic == "site/open/door"
+    assert (
+        "do not apply to shared"
+        in ironhub_json(hub, "topic", "check", "account:bob", "subscribe", "$share/g/#")["reason"]
+    )
 
+    run(hub, "topic allow account:ann by-hand/#")
+    said = run(hub, import_line("site", passwords, ACL) + " --dry-run", expect=1)
+    assert re.findall(r"removes the rule for (.*)", said) == ["account:ann with by-hand/#"]
     assert "password file: bob." in run(hub, import_line("site", "ann:x"), expect=1)
     run(hub, import_line("site", passwords, "user ann\ntopic site/#"))
     assert ironhub_json(hub, "account", "show", "bob")["rules"] == []

@@ -49,6 +49,8 @@ struct ImportReport<'a> {
     created: BTreeSet<&'a str>,
     updated: BTreeSet<&'a str>,
     rules: Vec<Rule>,
+    /// The earlier rules of the imported accounts and their group, with the topics that `rules` no longer list.
+    removed: Vec<Rule>,
     problems: BTreeSet<Problem>,
 }
 
@@ -63,11 +65,14 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), CommandError> {
     let names = BTreeSet::from_iter(users.keys().copied());
     let list = acl.convert(&names, &args.group, &mut problems);
     list.check().map_err(to_usage)?;
-    let report = ImportReport { created: &names - &updated, updated, rules: list.rules, problems };
+    let (former, _) = rest.topic_rules().await?;
+    let removed =
+        find_removed(replace_rules(&mut former.clone(), &names, &args.group, &[]), &list.rules);
+    let report =
+        ImportReport { created: &names - &updated, updated, rules: list.rules, removed, problems };
     for problem in &report.problems {
         eprintln!("{}", escape(&problem.to_string()));
     }
-    let (former, _) = rest.topic_rules().await?;
     if args.acl_file.is_none() {
         if !report.updated.is_empty()
             && !report.rules.iter().all(|rule| former.rules.contains(rule))
@@ -81,6 +86,9 @@ pub(super) async fn run(args: &ImportArgs) -> Result<(), CommandError> {
     }
     if former.rules.iter().any(|rule| rule.who == "accounts") {
         eprintln!("the hub has rules for all accounts, which also apply to the imported ones");
+    }
+    for Rule { who, topics, .. } in &report.removed {
+        eprintln!("the import removes the rule for {who} with {}", escape(&topics.join(", ")));
     }
     if !args.dry_run {
         args.confirmation.ask(async { Ok(effects::import_again(report.updated.len())) }).await?;
@@ -129,12 +137,31 @@ async fn match_accounts<'a>(
     )))
 }
 
-fn replace_rules(list: &mut RuleList, names: &BTreeSet<&str>, group: &str, rules: &[Rule]) {
-    list.rules.retain(|rule| match rule.who.split_once(':') {
-        Some(("account", name)) => !names.contains(name),
-        who => who != Some(("group", group)),
-    });
+/// Returns the replaced rules.
+fn replace_rules(
+    list: &mut RuleList,
+    names: &BTreeSet<&str>,
+    group: &str,
+    rules: &[Rule],
+) -> Vec<Rule> {
+    let replaced =
+        Vec::from_iter(list.rules.extract_if(.., |rule| match rule.who.split_once(':') {
+            Some(("account", name)) => names.contains(name),
+            who => who == Some(("group", group)),
+        }));
     list.rules.extend_from_slice(rules);
+    replaced
+}
+
+fn find_removed(mut replaced: Vec<Rule>, rules: &[Rule]) -> Vec<Rule> {
+    let kept = BTreeSet::from_iter(rules.iter().flat_map(|Rule { who, allow, topics }| {
+        topics.iter().flat_map(move |topic| allow.iter().map(move |action| (who, action, topic)))
+    }));
+    replaced.retain_mut(|Rule { who, allow, topics }| {
+        topics.retain(|topic| !allow.iter().all(|action| kept.contains(&(who, action, topic))));
+        !topics.is_empty()
+    });
+    replaced
 }
 
 async fn store_accounts(

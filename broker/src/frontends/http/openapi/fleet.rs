@@ -92,7 +92,7 @@ fn account() -> Value {
         "password": member("string", "A new account needs this or passwordHash"),
         "passwordHash": member("string", "From a password file of mosquitto: $6$, $7$ or $argon2id$"),
         "groups": texts("Names by which rules refer to several accounts"),
-        "wideFilters": member("boolean", "Grant every filter, and deliver only the topics that the rules allow"),
+        "wideFilters": member("boolean", "Grant every filter that is not shared, and deliver only the topics that the rules allow"),
     }))
 }
 

@@ -206,6 +206,11 @@ fn judge(access: &AccessList, key: &SessionKey, action: TopicAction, topic: &str
             true,
             "the account has wide filters, and gets only the topics that its rules allow".into(),
         ),
+        _ if grants.admits(key, name::strip_share(topic)) => (
+            false,
+            "wide filters do not apply to shared subscriptions; a rule must cover the whole filter"
+                .into(),
+        ),
         _ => (false, format!("no rule allows {who} to subscribe to all topics of this filter")),
     };
     TopicVerdict {
