@@ -5,6 +5,8 @@
 //! 1. Only the running time deletes data: see [`RunningMs`] and [`ClockHistory::cautious_now`].
 //! 2. The clock only holds back messages that may have expired while the hub was stopped: see
 //!    [`ClockHistory::may_have_expired`].
+//!
+//! Messages of free topics are the exception, because their queues cannot hold one back: see [`ClockHistory::time_left`].
 
 use serde_json::{Value, json};
 
@@ -181,6 +183,22 @@ impl ClockHistory {
             && entry.expires <= self.now().clock;
         let stopped = self.stopped_since(entry.run);
         is_overdue || stopped.is_none_or(|ms| entry.deadline.0 <= self.running.saturating_add(ms))
+    }
+
+    /// The milliseconds until a message of a free topic expires, whose deadline was set in `run`.
+    ///
+    /// The stops since then count, and the running time that crashes have lost. Unless a time server confirms them, they count for at
+    /// most ten minutes. A wrong clock can therefore drop only messages that would soon expire anyway.
+    pub fn time_left(&self, deadline: RunningMs, run: u32) -> u64 {
+        let mut stopped = self.stopped_since(run).unwrap_or(0);
+        let was_synchronized =
+            |span: &Span| (span.run, span.source) == (run, TimeSource::TimeServer);
+        if stopped > SHORT_MS
+            && !(self.source() == TimeSource::TimeServer && self.spans.iter().any(was_synchronized))
+        {
+            stopped = SHORT_MS;
+        }
+        deadline.0.saturating_sub(self.running.saturating_add(stopped))
     }
 
     /// Whether the operator should check the clock: the hub has just started after a stop that seems long, or is unknown.

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ironhub_domain::c2d::Queue;
 use ironhub_domain::clock_history::{ClockHistory, EARLIEST, MachineClock, TimeSource};
 use ironhub_domain::time::{HubTime, RunningMs, UnixMs};
+use ironhub_domain::topics::TopicMessage;
 use parking_lot::Mutex;
 
 use crate::metrics::process;
@@ -77,8 +78,15 @@ pub(crate) fn hub_time() -> HubTime {
 }
 
 /// The time by which sessions and messages of free topics expire. `None` while the hub ends on this node.
-pub(crate) fn running_time() -> Option<RunningMs> {
-    Some(hub_time()).filter(|time| time.run > 0 || cfg!(test)).map(|time| time.running)
+pub(crate) fn topic_time() -> Option<HubTime> {
+    Some(hub_time()).filter(|time| time.run > 0 || cfg!(test))
+}
+
+/// The milliseconds until a message of a free topic expires, or `None` if it never does.
+pub(crate) fn time_left(message: &TopicMessage) -> Option<u64> {
+    let deadline = message.expires?;
+    let left = with_history(|history| history.time_left(deadline, message.expiry_run));
+    Some(left.unwrap_or(deadline.0))
 }
 
 /// The sequence numbers of the messages that must not be delivered, because they may have expired during a stop of the hub.

@@ -1,12 +1,13 @@
 """Accounts, rules, sessions and messages of free topics survive a kill, a stop and a restore."""
 
 import itertools
+import time
 
 import pytest
 
 from free_topics import call
 from raw_mqtt5 import PUBREC
-from topic_site import PERSISTENT, Site, numbers_of
+from topic_site import PERSISTENT, Site, numbers_of, topics_of
 from transfers import cli
 from waiting import LIMIT
 
@@ -46,6 +47,28 @@ def test_acknowledged_messages_survive_a_kill(new_hub):
     hub.start()
     check(site)
     assert site.connect("watcher", **PERSISTENT).next().topic == "will"
+
+
+def test_the_time_after_a_kill_counts_for_the_expiry_of_messages(new_hub):
+    hub = new_hub("--hub-partitions", "4").start()
+    site = Site(hub)
+    site.connect("reader", **PERSISTENT).subscribe("#").disconnect()
+    writer = site.connect()
+    writer.publish("long", "x", retain=True, message_expiry=1000)
+    site.connect("mortal", will={"topic": "will", "message_expiry": 1000}).close()
+    site.until_session("reader", queuedMessages=2)
+    writer.publish("short", "x", retain=True, message_expiry=3)
+    hub.kill()
+    time.sleep(4)
+    hub.start()
+    assert [one["topic"] for one in call(hub, "GET", "/topics/retained", filter="#")["value"]] == ["long"]
+    site.until_distributed()
+    late = site.connect().subscribe("#")
+    late.publish("end", "end")
+    for client, topics in (late, ["long"]), (site.connect("reader", **PERSISTENT), ["long", "will"]):
+        messages = client.read_until()
+        assert sorted(topics_of(messages)) == topics
+        assert all(500 < message.properties["message_expiry"] <= 997 for message in messages)
 
 
 @pytest.mark.one_node("the client must be on the node that stops")

@@ -202,6 +202,8 @@ def test_a_new_password_closes_connections_and_a_deletion_ends_sessions(hub, sit
     client = site.connect("lamp", version, **options)
     call(hub, "PATCH", path, {"password": "new"})
     assert client.until_closed() == END[version]
+    site.until_logged("message_refused", "topic_not_allowed", "will for")
+    site.until_dropped(not_allowed=1)
     site.connect(expect=0x86)
     client = site.connect("lamp", version, password="new", **options)
     assert client.connack.session_present

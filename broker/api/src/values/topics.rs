@@ -18,7 +18,7 @@ choice!(Owner { 1 Account(name), 2 Device(identity), 3 Group, 4 Watch });
 message!(SessionKey { 1 owner, 2 client_id });
 
 names!(Qos { 0 AtMostOnce, 1 AtLeastOnce, 2 ExactlyOnce });
-message!(TopicMessage { 1 topic, 2 payload, 3 properties, 4 qos, 5 retain, 6 expires, 7 publisher });
+message!(TopicMessage { 1 topic, 2 payload, 3 properties, 4 qos, 5 retain, 6 expires, 7 publisher, 8 expiry_run });
 message!(Will { 1 message, 2 delay_seconds, 3 expiry_seconds });
 names!(RetainHandling { 0 Always, 1 IfNew, 2 Never });
 message!(TopicSubscription { 1 filter, 2 qos, 3 no_local, 4 retain_as_published, 5 retain_handling, 6 identifier });

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 
 use super::{ClockHistory, MachineClock, TimeSource};
 use crate::c2d::{C2dMessage, DeliveryPolicy, Queue};
-use crate::time::UnixMs;
+use crate::time::{RunningMs, UnixMs};
 
 const SECOND: i64 = 1000;
 const MINUTE: i64 = 60 * SECOND;
@@ -315,6 +315,35 @@ fn a_time_server_enforces_the_expiry_that_the_sender_named() {
     assert!(!hub.history.may_have_expired(&hub.queue.entries[0]));
     hub.run(MINUTE);
     assert!(hub.history.may_have_expired(&hub.queue.entries[0]));
+}
+
+#[test]
+fn a_stop_counts_for_a_message_of_a_free_topic_as_far_as_the_clock_can_be_trusted() {
+    // The stop, the error of the clock after it, whether a time server has set the clock before and after it, and the part that counts.
+    for (stopped, error, time_server, counted) in [
+        (MINUTE, 0, (false, false), MINUTE + 9 * SECOND),
+        (HOUR, 0, (true, true), HOUR + 9 * SECOND),
+        (HOUR, 0, (false, true), 10 * MINUTE),
+        (MINUTE, 400 * DAY, (true, false), 10 * MINUTE),
+        (MINUTE, -DAY, (true, false), 0),
+        (MINUTE, EPOCH, (true, false), 0),
+    ] {
+        let mut hub = SimulatedHub::new(0);
+        if time_server.0 {
+            hub.synchronize();
+        }
+        hub.save();
+        let sent = hub.history.now();
+        let deadline = RunningMs(sent.running.0 + DAY as u64);
+        hub.run(9 * SECOND);
+        assert_eq!(hub.history.time_left(deadline, sent.run), (DAY - 9 * SECOND) as u64);
+        hub.start_after_crash(stopped, error, true);
+        if time_server.1 {
+            hub.synchronize();
+        }
+        let left = hub.history.time_left(deadline, sent.run);
+        assert_eq!(left, (DAY - counted) as u64, "{stopped}, {error}, {time_server:?}");
+    }
 }
 
 #[test]

@@ -28,6 +28,8 @@ pub struct TopicMessage {
     pub qos: Qos,
     pub retain: bool,
     pub expires: Option<RunningMs>,
+    /// The [run](crate::time::HubTime::run) in which `expires` was set. Later stops of the hub bring the expiry forward.
+    pub expiry_run: u32,
     /// The [fingerprint](super::SessionKey::fingerprint) of the session, for the option No Local.
     pub publisher: KeyHash,
 }

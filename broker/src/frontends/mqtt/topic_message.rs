@@ -32,13 +32,14 @@ pub(super) fn read(
     publisher: KeyHash,
 ) -> Result<TopicMessage, Cause> {
     name::check_topic(topic).map_err(|error| Cause::Name(shorten(topic), error))?;
-    let mut expires = None;
+    let (mut expires, mut expiry_run) = (None, 0);
     for property in properties.iter() {
         match property {
             (Property::MessageExpiry, Value::Number(seconds)) => {
+                let Some(now) = clock::topic_time() else { continue };
                 // With 0, connected subscribers still get the message.
-                expires = clock::running_time()
-                    .map(|now| RunningMs(now.0 + u64::from(seconds.max(1)) * 1000));
+                expires = Some(RunningMs(now.running.0 + u64::from(seconds.max(1)) * 1000));
+                expiry_run = now.run;
             }
             (Property::PayloadFormat, Value::Number(1)) if str::from_utf8(payload).is_err() => {
                 return Err(Cause::PayloadFormat);
@@ -61,6 +62,7 @@ pub(super) fn read(
         qos: to_qos(qos),
         retain,
         expires,
+        expiry_run,
         publisher,
     })
 }
@@ -108,11 +110,7 @@ impl DeliveryWriter {
             (None, _) => Delivery::AtMostOnce,
         };
         let (message, mut properties) = (&next.message, Vec::new());
-        if let Some(expires) = message.expires {
-            let left = expires
-                .0
-                .saturating_sub(clock::running_time().unwrap_or_default().0)
-                .div_ceil(1000);
+        if let Some(left) = clock::time_left(message).map(|left| left.div_ceil(1000)) {
             if left == 0 && next.stage == Stage::New {
                 return Err(DropReason::Expired);
             }

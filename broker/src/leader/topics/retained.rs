@@ -116,7 +116,7 @@ impl RetainedMessages<'_> {
             set_retained(usage);
             if round == 0
                 && usage.expiring > 0
-                && let Some(now) = clock::running_time()
+                && let Some(now) = clock::topic_time().map(|time| time.running)
                 && let Err(error) = self.delete("#".into(), Some(now)).await
             {
                 tracing::warn!(%error, "failed to delete expired retained messages");

@@ -179,7 +179,7 @@ impl ShardTask {
     }
 
     pub(in crate::leader) fn now(&self) -> RunningMs {
-        clock::running_time().unwrap_or_default()
+        clock::topic_time().map(|time| time.running).unwrap_or_default()
     }
 
     fn work(&mut self) -> Result<Next, HubError> {
@@ -306,8 +306,10 @@ fn read_conditions(
     // The shards also fit while one node is down. In a doubling, each keeps its memory until half of its sessions have left.
     let shards = (leader.state.layout().modulus_of(partition) as usize)
         .div_ceil(leader.state.links.network.others().len().max(1));
+    let time = clock::topic_time()?;
     Some(Conditions {
-        now: clock::running_time()?,
+        now: time.running,
+        run: time.run,
         access: facts.topic_access.load_full(),
         settings: settings.topics,
         device_rate: settings.device_rate,

@@ -100,6 +100,8 @@ pub trait Host {
 #[derive(Clone, Default)]
 pub struct Conditions {
     pub now: RunningMs,
+    /// See [`HubTime::run`](crate::time::HubTime::run).
+    pub run: u32,
     pub access: Arc<AccessList>,
     pub settings: TopicSettings,
     pub device_rate: Volume,

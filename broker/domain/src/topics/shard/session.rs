@@ -247,7 +247,9 @@ impl Session {
             _ => (!grants.is_empty() || self.record.connection.is_some(), true),
         };
         if !exists || !has_credential {
-            self.set_will(None, context);
+            if let Some(will) = self.set_will(None, context) {
+                self.refuse_will(&will, context);
+            }
             self.disconnect(EndReason::NotAllowed, Goodbye::default(), context);
             self.must_end = self.must_end.or((!exists).then_some(EndReason::NotAllowed));
         }
@@ -318,19 +320,20 @@ impl Session {
         let key = &self.record.key;
         let is_revoked = matches!(&key.owner, Owner::Device(identity) if context.host.find_generation(identity).is_ok_and(|current| current.as_ref() != self.record.origin.as_ref().map(|origin| &origin.generation)));
         if is_revoked || !self.grants.allows(key, TopicAction::Publish, &will.message.topic) {
-            context.changes.count_drop(DropReason::NotAllowed);
-            return self.report(
-                Event::MessageRefused,
-                Cause::TopicNotAllowed,
-                &format!("will for {:?}", will.message.topic),
-                context,
-            );
+            return self.refuse_will(&will, context);
         }
         let expires = will.expiry_seconds.map(|seconds| context.after(u64::from(seconds) * 1000));
+        let expiry_run = expires.map_or(0, |_| context.conditions.run);
         self.publish(
-            Arc::new(TopicMessage { expires, ..Arc::unwrap_or_clone(will.message) }),
+            Arc::new(TopicMessage { expires, expiry_run, ..Arc::unwrap_or_clone(will.message) }),
             context,
         );
+    }
+
+    fn refuse_will(&mut self, will: &Will, context: &mut Context) {
+        context.changes.count_drop(DropReason::NotAllowed);
+        let subject = format!("will for {:?}", will.message.topic);
+        self.report(Event::MessageRefused, Cause::TopicNotAllowed, &subject, context);
     }
 
     /// Deletes a session without a connection.

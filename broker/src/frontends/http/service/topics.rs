@@ -283,8 +283,8 @@ async fn list_retained(call: Call<'_>) -> Result<Reply, HttpError> {
         .await?
         .pop()
         .unwrap_or_default();
-    let now = clock::running_time().unwrap_or_default();
-    let valid = page.messages.into_iter().filter(|retained| !retained.message.has_expired(now));
+    let valid =
+        page.messages.into_iter().filter(|retained| clock::time_left(&retained.message) != Some(0));
     let value = valid
         .map(|retained| MessageView { owner: Some(retained.owner), ..(&*retained.message).into() })
         .collect();
