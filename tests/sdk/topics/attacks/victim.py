@@ -58,7 +58,8 @@ def use_hub(pipe, address, account, logins):
         time.sleep(PAUSE_SECONDS)
     for sleeper in range(CLIENTS):
         client = connect(f"sleeper-{sleeper}", **PERSISTENT)
-        assert numbers_of(client.next() for _ in range(number)) == list(range(number))
+        got = numbers_of(client.next() for _ in range(number))
+        assert got == list(range(number)), f"sleeper-{sleeper} got {got}"
     pipe.send(dict(seconds))
 
 
