@@ -59,7 +59,10 @@ def use_hub(pipe, address, account, logins):
     for sleeper in range(CLIENTS):
         client = connect(f"sleeper-{sleeper}", **PERSISTENT)
         got = numbers_of(client.next() for _ in range(number))
-        assert got == list(range(number)), f"sleeper-{sleeper} got {got}"
+        # MQTT 5.0 §4.6 orders the messages of each publisher. Those of two publishers can pass each other between partitions.
+        for publisher in range(CLIENTS):
+            own = [one for one in got if one % CLIENTS == publisher]
+            assert own == list(range(publisher, number, CLIENTS)), f"sleeper-{sleeper} got {got}"
     pipe.send(dict(seconds))
 
 
