@@ -2,6 +2,7 @@
 
 mod disk;
 mod fairness;
+mod forwards;
 mod groups;
 mod limits;
 mod names;

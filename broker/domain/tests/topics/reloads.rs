@@ -38,7 +38,7 @@ fn an_envelope_is_not_forwarded_again_without_the_later_ones() {
     routes.apply(&RouteChange { partition, added, is_complete: true, ..RouteChange::default() });
     let (last, _) = outbox.begin_preparing().unwrap();
     outbox.end_preparing(last);
-    outbox.begin_forwards(&routes, &PartitionLayout::new(1), 1);
+    outbox.begin_forwards(&routes, &PartitionLayout::new(1), 1, usize::MAX);
     hub.add_subscriber(login("a", "1"), "t");
     hub.is_cut_off = false;
     hub.reload();
@@ -106,7 +106,7 @@ fn a_retained_message_follows_its_predecessor_to_a_partition_that_has_lost_its_r
     let outbox = hub.shard.outbox();
     for (serial, _) in outbox.begin_preparing().unwrap().1 {
         outbox.end_preparing(serial);
-        outbox.begin_forwards(&routes, &layout, 1);
+        outbox.begin_forwards(&routes, &layout, 1, usize::MAX);
         // Until this change, the partition gets all messages.
         routes.apply(&RouteChange {
             partition,
@@ -117,7 +117,7 @@ fn a_retained_message_follows_its_predecessor_to_a_partition_that_has_lost_its_r
         });
     }
     outbox.end_forward(partition, outbox.round(), None);
-    assert_eq!(outbox.begin_forwards(&routes, &layout, 1)[0].envelopes.len(), 2);
+    assert_eq!(outbox.begin_forwards(&routes, &layout, 1, usize::MAX)[0].envelopes.len(), 2);
 }
 
 #[test]

@@ -125,15 +125,8 @@ impl SingleShard {
             self.retained_reads += queries.len();
             shard.end_retained_read(vec![RetainedPage::default(); queries.len()]);
         }
-        if !self.is_cut_off
-            && let Some((last, _)) = shard.outbox().begin_preparing()
-        {
-            shard.outbox().end_preparing(last);
-        }
-        for forward in shard.outbox().begin_forwards(&self.routes, &PartitionLayout::new(1), 1) {
-            shard.accept(forward);
-            let round = shard.outbox().round();
-            shard.outbox().end_forward(PARTITION, round, Some(Vec::new()));
+        if !self.is_cut_off {
+            distribute(shard, &self.routes);
         }
         let commit = shard.work(self.conditions.clone()).expect("all bodies are stored");
         assert!(commit.forwards.iter().all(Vec::is_empty), "a publisher is delayed");
@@ -146,5 +139,16 @@ impl SingleShard {
             *self.drops.entry(reason).or_default() += count;
         }
         !commit.rows.is_empty() || shard.due().is_some_and(|due| due <= now)
+    }
+}
+
+fn distribute(shard: &mut TopicShard, routes: &RouteTable) {
+    if let Some((last, _)) = shard.outbox().begin_preparing() {
+        shard.outbox().end_preparing(last);
+    }
+    for forward in shard.outbox().begin_forwards(routes, &PartitionLayout::new(1), 1, usize::MAX) {
+        shard.accept(forward);
+        let round = shard.outbox().round();
+        shard.outbox().end_forward(PARTITION, round, Some(Vec::new()));
     }
 }

@@ -82,7 +82,8 @@ impl Calls {
         let state = &self.leader.state;
 
         let (routes, layout) = (state.topics.routes.table.read(), state.layout());
-        for forward in shard.outbox().begin_forwards(&routes, &layout, self.partition.term()) {
+        let (term, bytes_max) = (self.partition.term(), shard.forward_bytes_max());
+        for forward in shard.outbox().begin_forwards(&routes, &layout, term, bytes_max) {
             let (destination, round) = (forward.destination, forward.round);
             self.start(async move |leader, _| {
                 let postponed = attempt(leader.call(ForwardEnvelopes { forward })).await;

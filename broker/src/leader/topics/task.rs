@@ -273,7 +273,7 @@ impl ShardTask {
     }
 
     pub(in crate::leader) fn accept(&mut self, forward: Forward, reply: Reply<Vec<Serial>>) {
-        if forward.splits != self.splits {
+        if forward.splits != self.splits || self.shard.has_forward_from(forward.source) {
             return drop(reply.send(Err(HubError::Busy)));
         }
         let routes = forward.envelopes.iter().filter_map(|envelope| match &envelope.content {

@@ -58,6 +58,12 @@ def repeat(clients, packets, is_done):
                     positions[socket] = (positions[socket] + socket.send(data[positions[socket] :])) % len(data)
 
 
+def build_backlog(publishers, topic):
+    """Fills the outboxes of their partitions with empty messages, of which the most fit."""
+    end = time.monotonic() + 2
+    repeat(publishers, encode_publish(topic, b""), lambda: time.monotonic() > end)
+
+
 class Attacker(Site):
     """An account that may use `a/#`. It saves the time for TLS."""
 
@@ -93,8 +99,8 @@ class Attacker(Site):
         self.configure("topics", max_messages_per_minute=self.messages_per_minute)
         with self.victim.working() as is_done:
             yield is_done
-        status = Path(f"/proc/{self.hub.process.pid}/status").read_text()
-        peak = int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) << 10
+        statuses = [Path(f"/proc/{node.process.pid}/status").read_text() for node in self.hub.nodes]
+        peak = max(int(re.search(r"VmHWM:\s*(\d+) kB", status)[1]) for status in statuses) << 10
         print(f"    peak memory: {peak >> 20} MiB")
         assert peak < MEMORY_BYTES
 
@@ -156,18 +162,20 @@ def test_flood_for_overlapping_filters(attacker):
 
 
 def test_backlog_in_a_backup_and_a_doubling(attacker, tmp_path):
-    attacker.publish_many([attacker.add_overlapping_filters()] * 20_000)
+    topic = attacker.add_overlapping_filters()
+    build_backlog(attacker.connect_many(), topic)
     with attacker.attacking():
         attacker.check_backlog()
         cli(attacker.hub, "backup", "create", f"{tmp_path}/backups/")
         cli(attacker.hub, "partition", "double", "--force")
+        attacker.check_backlog()
 
 
 def test_large_wills_in_a_backlog_and_a_restart(attacker):
     topic = attacker.add_overlapping_filters()
     clients = attacker.connect_many(400, will={"topic": topic, "payload": bytes(60_000)}, expect=None)
-    publishers, end = [client for client in clients if client.connack.code == 0][:BUSY_CLIENTS], time.monotonic() + 2
-    repeat(publishers, encode_publish(topic, b""), lambda: time.monotonic() > end)
+    publishers = [client for client in clients if client.connack.code == 0][:BUSY_CLIENTS]
+    build_backlog(publishers, topic)
     for client in clients:
         client.close()
     until(
@@ -271,6 +279,20 @@ def test_members_that_hang_in_a_full_partition(new_hub):
         lambda: f"all messages; the members have {len(received)} and {[len(client.ping()) for client in hanging]}",
     )
     assert site.count_drops()["partition_full"]
+
+
+@pytest.mark.parametrize("size", [100, 1_000_000])
+def test_flood_from_all_partitions_to_all_on_three_nodes(tmp_path, size):
+    """Between nodes, each call has its own copy of a message."""
+    flags = "--hub-partitions", "32", "--limits-memory-bytes", str(MEMORY_BYTES)
+    hub = ChosenNodesHub(tmp_path / "data", tmp_path / "hub.log", *flags)
+    try:
+        attacker = Attacker(hub.start(), 0)
+        for _ in range(200):
+            attacker.connect(**PERSISTENT).subscribe("a/x", qos=0).disconnect()
+        attacker.flood(encode_publish("a/x", bytes(size)), attacker.connect_many(100))
+    finally:
+        hub.stop()
 
 
 def test_retained_messages_through_three_nodes_at_once(tmp_path):

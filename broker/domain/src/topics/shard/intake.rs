@@ -72,6 +72,12 @@ impl Incoming {
 }
 
 impl TopicShard {
+    /// Whether a forward of this source waits. Another one must then be refused: a source repeats its call after each broken link, so
+    /// copies would pile up in a shard that is slow.
+    pub fn has_forward_from(&self, source: PartitionId) -> bool {
+        self.incoming.iter().any(|incoming| incoming.source == source)
+    }
+
     /// Forwards take effect in the order of these calls; see [`Commit::forwards`](super::Commit::forwards).
     pub fn accept(&mut self, mut forward: Forward) {
         let round = (forward.term, forward.round);

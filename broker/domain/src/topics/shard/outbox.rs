@@ -30,6 +30,8 @@ const OWNER_JOINS_MAX: usize = 8 * OWNER_SHARED_SUBSCRIPTIONS_MAX;
 const BYTES_MAX: usize = 32 << 20;
 /// Every forward lists the lanes that wait. If there are more, all wait.
 const SLOW_LANES_MAX: usize = 256;
+/// The memory of an envelope in the queue of one destination.
+const QUEUE_ENTRY_BYTES: usize = size_of::<(Serial, Lane)>();
 
 /// Envelopes for another shard.
 #[derive(Clone, Debug)]
@@ -51,6 +53,8 @@ struct Pending {
     envelope: Envelope,
     /// The number of destinations that have not confirmed it.
     remaining: usize,
+    /// For limits. Includes its entries in the queues of the destinations.
+    bytes: usize,
 }
 
 struct Row {
@@ -72,8 +76,10 @@ impl Row {
 #[derive(Default)]
 struct Destination {
     queue: VecDeque<(Serial, Lane)>,
-    /// The envelopes in the running call.
+    /// The envelopes in the running call of this round.
     sent: Vec<Serial>,
+    /// The first large envelope for which the last call had no room.
+    refused: Option<Serial>,
     /// For the lanes of which the destination has recently postponed envelopes.
     windows: BTreeMap<Lane, Window>,
 }
@@ -86,27 +92,43 @@ struct Window {
 }
 
 impl Destination {
-    /// Returns the envelopes and the held lanes of the next call.
-    fn begin_call(&mut self, pending: &BTreeMap<Serial, Pending>) -> (Vec<Envelope>, Vec<Lane>) {
-        let (mut envelopes, mut bytes) = (Vec::new(), 0);
+    /// Returns the envelopes and the held lanes of the next call. It is full at `share` bytes. A lane gets half of that, so that others can
+    /// pass it. An envelope above that half is *large*, and needs room elsewhere: `admit` takes its serial and its size.
+    fn begin_call(
+        &mut self,
+        pending: &BTreeMap<Serial, Pending>,
+        share: usize,
+        mut admit: impl FnMut(Serial, usize) -> bool,
+    ) -> (Vec<Envelope>, Vec<Lane>) {
+        let (mut envelopes, mut bytes, mut small_bytes) = (Vec::new(), 0, 0);
+        let (mut lane_bytes, mut held) = (BTreeMap::new(), BTreeSet::new());
         self.windows.values_mut().for_each(|window| window.offered = 0);
+        self.refused = None;
         for (serial, lane) in &self.queue {
             if let Some(window) = self.windows.get_mut(lane) {
                 window.offered += 1;
-                if window.offered > window.max {
-                    continue;
-                }
+                held.extend((window.offered > window.max).then_some(*lane));
+            }
+            if held.contains(lane) {
+                continue;
             }
             let envelope = &pending[serial].envelope;
+            let (size, used) = (envelope.content.size(), lane_bytes.entry(*lane).or_insert(0));
+            if *used + size <= share / 2 {
+                small_bytes += size;
+            } else if *used > 0 || !admit(*serial, size) {
+                self.refused = self.refused.or((*used == 0).then_some(*serial));
+                held.insert(*lane);
+                continue;
+            }
             self.sent.push(envelope.serial);
             envelopes.push(envelope.clone());
-            bytes += envelope.content.size();
-            if bytes >= CALL_BYTES {
+            (bytes, *used) = (bytes + size, *used + size);
+            if bytes >= CALL_BYTES || small_bytes > share {
                 break;
             }
         }
-        let held = self.windows.iter().filter(|(_, window)| window.offered > window.max);
-        (envelopes, held.map(|(lane, _)| *lane).collect())
+        (envelopes, held.into_iter().collect())
     }
 
     /// Removes the confirmed envelopes. The next call has as many of a postponed lane as this one could deliver, and then the number grows.
@@ -159,6 +181,8 @@ pub struct Outbox {
     /// The number of partitions when the envelopes were matched.
     partitions: u32,
     destinations: BTreeMap<PartitionId, Destination>,
+    /// The destinations with a running call, also of an earlier round, and the size of their [large](Destination::begin_call) envelopes.
+    calls: BTreeMap<PartitionId, usize>,
     /// The last matched retained message of each topic and its destinations, until it ends. Its successor follows it there even without
     /// a route, because a new subscriber could get it after the current value.
     retained: BTreeMap<(Lane, KeyHash), (Serial, Vec<PartitionId>)>,
@@ -199,16 +223,19 @@ impl Outbox {
     }
 
     fn insert(&mut self, envelope: Envelope) {
-        self.count(envelope.content.size().cast_signed(), envelope.lane);
+        // Until a published message is matched, any partition may need it.
+        let destinations = envelope.to.map_or(self.partitions as usize, |_| 1);
+        let bytes = envelope.content.size() + destinations * QUEUE_ENTRY_BYTES;
+        self.count(bytes.cast_signed(), envelope.lane);
         if let EnvelopeContent::Join { .. } = envelope.content {
             self.joins.entry(envelope.lane).or_default().insert(envelope.serial);
         }
-        self.pending.insert(envelope.serial, Pending { envelope, remaining: 0 });
+        self.pending.insert(envelope.serial, Pending { envelope, remaining: 0, bytes });
     }
 
     fn remove(&mut self, serial: Serial) {
-        let Some(Pending { envelope, .. }) = self.pending.remove(&serial) else { return };
-        self.count(-envelope.content.size().cast_signed(), envelope.lane);
+        let Some(Pending { envelope, bytes, .. }) = self.pending.remove(&serial) else { return };
+        self.count(-bytes.cast_signed(), envelope.lane);
         if self
             .joins
             .get_mut(&envelope.lane)
@@ -389,22 +416,45 @@ impl Outbox {
     }
 
     /// Matches the prepared envelopes, and returns the calls to start. Each must end with [`Self::end_forward`].
+    ///
+    /// Every call has its own copies, and all shards can call all others at once. So the destinations share `bytes_max`. Large envelopes
+    /// get the same amount again, and wait while it is in use.
     pub fn begin_forwards(
         &mut self,
         routes: &RouteTable,
         layout: &PartitionLayout,
         term: u64,
+        bytes_max: usize,
     ) -> Vec<Forward> {
         if std::mem::replace(&mut self.partitions, layout.active) != layout.active {
             self.begin_round();
         }
         self.match_prepared(routes, layout);
-        let idle =
-            self.destinations.iter_mut().filter(|(_, destination)| destination.sent.is_empty());
-        let forwards = idle.map(|(id, destination)| {
-            let (envelopes, mut held) = destination.begin_call(&self.pending);
+        let share = bytes_max / self.destinations.len().max(1);
+        let mut large_bytes: usize = self.calls.values().sum();
+        let healthy = self.destinations.iter().filter(|(id, _)| !self.failing.contains(id));
+        let oldest_refused = healthy.filter_map(|(_, destination)| destination.refused).min();
+        let forwards = self.destinations.iter_mut().filter_map(|(id, destination)| {
+            if self.calls.contains_key(id) {
+                return None;
+            }
+            // A destination that fails would keep the room from the others. It must answer a small or empty call first.
+            let (is_failing, before) = (self.failing.contains(id), large_bytes);
+            let (envelopes, mut held) =
+                destination.begin_call(&self.pending, share, |serial, size| {
+                    // Only the oldest one can exceed the limit, so later ones never take all its room.
+                    let is_oldest = oldest_refused.is_none_or(|oldest| serial <= oldest);
+                    let needed = if is_oldest { large_bytes } else { large_bytes + size };
+                    let fits = !is_failing && needed <= bytes_max;
+                    large_bytes += if fits { size } else { 0 };
+                    fits
+                });
+            if envelopes.is_empty() && !is_failing {
+                return None;
+            }
+            self.calls.insert(*id, large_bytes - before);
             held.extend(self.parent_lanes.iter().chain(&self.paused_lanes));
-            Forward {
+            Some(Forward {
                 source: self.source,
                 term,
                 round: self.round,
@@ -412,7 +462,7 @@ impl Outbox {
                 splits: layout.count_splits(*id),
                 envelopes,
                 held,
-            }
+            })
         });
         forwards.collect()
     }
@@ -432,6 +482,7 @@ impl Outbox {
     fn match_prepared(&mut self, routes: &RouteTable, layout: &PartitionLayout) {
         let after = std::mem::replace(&mut self.matched_through, self.prepared_through);
         let (mut found, mut unwanted) = (Vec::new(), Vec::new());
+        let mut growth = BTreeMap::<Lane, isize>::new();
         for (serial, pending) in
             self.pending.range_mut((Excluded(after), Included(self.prepared_through)))
         {
@@ -455,7 +506,9 @@ impl Outbox {
                 found.dedup();
                 (*last, *destinations) = (*serial, found.clone());
             }
-            pending.remaining = found.len();
+            let bytes = pending.envelope.content.size() + found.len() * QUEUE_ENTRY_BYTES;
+            *growth.entry(lane).or_default() += bytes.cast_signed() - pending.bytes.cast_signed();
+            (pending.remaining, pending.bytes) = (found.len(), bytes);
             unwanted.extend(found.is_empty().then_some(*serial));
             let item = (*serial, lane);
             found
@@ -463,11 +516,13 @@ impl Outbox {
                 .for_each(|id| self.destinations.entry(*id).or_default().queue.push_back(item));
             self.has_progressed = true;
         }
+        growth.into_iter().for_each(|(lane, change)| self.count(change, lane));
         unwanted.into_iter().for_each(|serial| self.remove(serial));
     }
 
     /// `round` is [that](Self::round) in which the call began. `postponed` is its reply, or `None` if it has failed.
     pub fn end_forward(&mut self, id: PartitionId, round: u32, postponed: Option<Vec<Serial>>) {
+        self.calls.remove(&id);
         let Some(destination) = self.destinations.get_mut(&id).filter(|_| round == self.round)
         else {
             return;

@@ -210,6 +210,11 @@ fn find_level(mut totals: Vec<usize>, excess: usize) -> usize {
 }
 
 impl TopicShard {
+    /// The size for [`Outbox::begin_forwards`](super::Outbox::begin_forwards).
+    pub fn forward_bytes_max(&self) -> usize {
+        self.context.conditions.memory_max / 8
+    }
+
     /// Drops the oldest messages if the queues exceed a limit, beginning with the largest session of the largest owner.
     pub(super) fn evict(&mut self) {
         let Some((mut excess, weigh)) = self.context.find_excess() else { return };

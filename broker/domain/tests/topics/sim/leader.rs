@@ -160,13 +160,17 @@ impl Leader {
         self.calls.push((self.id, Call::Request(request)));
     }
 
-    fn distribute(&mut self, world: &World) {
+    fn distribute(&mut self, world: &mut World) {
         if let Some((last, messages)) = self.shard.outbox().begin_preparing() {
             let is_early = world.has(Defect::MatchBeforeRetaining);
             self.calls.extend(is_early.then_some((self.id, Call::Answer(Answer::Prepared(last)))));
             self.request(Request::Retain(messages, (!is_early).then_some(last)));
         }
-        for forward in self.shard.outbox().begin_forwards(&self.table, &self.layout, self.id.term) {
+        // With these sizes, all envelopes are large, or calls have only a few of each lane.
+        let bytes_max = [0, 2000, usize::MAX, usize::MAX][world.below(4) as usize];
+        for forward in
+            self.shard.outbox().begin_forwards(&self.table, &self.layout, self.id.term, bytes_max)
+        {
             self.request(Request::Forward(forward));
         }
         while let Some(forwarder) = self.forwarders.pop_front_if(|first| {
@@ -208,7 +212,9 @@ impl Leader {
             _ => None,
         });
         let forwarder = Forwarder { caller, round: forward.round, routes: routes.collect() };
-        if forward.splits != self.layout.count_splits(self.id.partition) {
+        if forward.splits != self.layout.count_splits(self.id.partition)
+            || self.shard.has_forward_from(forward.source)
+        {
             return self.reply(forwarder, None);
         }
         self.forwarders.push_back(forwarder);
@@ -239,7 +245,9 @@ impl Leader {
         self.is_woken = true;
         match answer {
             Answer::ParentFlushed(last, slow_lanes) => {
-                self.learn(system, system.spread);
+                if !world.has(Defect::RoutesOlderThanInParent) {
+                    self.learn(system, system.spread);
+                }
                 self.shard.note_parent_flushed(slow_lanes);
                 if let Some(parent) = self.shard.awaited_parent() {
                     self.request(Request::Flush(parent, Some(last)));

@@ -71,10 +71,13 @@ impl Simulation {
     }
 }
 
+fn read_number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
 #[test]
 fn guarantees_hold_under_faults() {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let (first, count) = match (number("SEED"), number("SIM_SEEDS")) {
+    let (first, count) = match (read_number("SEED"), read_number("SIM_SEEDS")) {
         (Some(seed), _) => (seed, 1),
         (None, Some(count)) => (RandomState::new().hash_one(0) >> 32, count),
         (None, None) => (1, SEEDS),
@@ -92,11 +95,18 @@ fn guarantees_hold_under_faults() {
 }
 
 #[test]
-fn rare_races_leave_no_outdated_retained_value() {
-    // A late forward of an earlier round, and a new partition with older routes than its parent.
-    for seed in [2159323011, 3891272549] {
-        assert_eq!(Simulation::run(seed, None).err(), None, "SEED={seed}");
-    }
+fn a_new_partition_needs_routes_as_new_as_those_of_its_parent() {
+    // About one run in 10,000 has this race, and any change of the simulation moves it.
+    const RACE_SEED: u64 = 18_298;
+    let has_race = |seed: &u64| {
+        let result = Simulation::run(*seed, Some(Defect::RoutesOlderThanInParent));
+        result.is_err_and(|violation| violation.contains("outdated at client"))
+    };
+    let seed = (RACE_SEED..RACE_SEED + read_number("SIM_SEEDS").unwrap_or(1))
+        .find(has_race)
+        .expect("the seed has lost its race; find a new one with SIM_SEEDS=50000 and --nocapture");
+    println!("SEED={seed}");
+    assert_eq!(Simulation::run(seed, None).err(), None, "SEED={seed}");
 }
 
 #[test]

@@ -16,6 +16,7 @@ pub enum Defect {
     MatchBeforeRetaining,
     ForwardNotRepeated,
     RoutesOfOlderTerm,
+    RoutesOlderThanInParent,
     WillNotStored,
     SharedMessageSettledEarly,
     BodyDeletedEarly,
