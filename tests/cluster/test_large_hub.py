@@ -23,6 +23,8 @@ def transfer(cluster, partition, number):
         lambda: cluster.command("partition", "transfer", partition, "--to", number, check=False).returncode == 0,
         f"a transfer of partition {partition} to node {number}",
     )
+    # The command can end early if its node still remembers an earlier term of this leader.
+    until(lambda: cluster.leader(partition).number == number, f"node {number} leads partition {partition}")
 
 
 def read_bodies(cluster):
