@@ -80,6 +80,18 @@ def test_one_command_creates_an_account_that_works(hub):
     assert run(hub, "topic check account:home publish in").startswith("refused: no rule allows")
 
 
+def test_a_check_names_what_it_cannot_judge(hub):
+    create_account(hub, "plugs", "plugs/{clientId}/#")
+    for action in ("publish", "subscribe"):
+        line = f"topic check account:plugs {action} plugs/one/state"
+        assert "give a client id" in run(hub, line)
+        assert "give a client id" not in run(hub, f"{line} --client-id two")
+        assert run(hub, f"{line} --client-id one").startswith("allowed")
+    own = "publish devices/lamp/messages/events/"
+    assert "needs no rule for its own topics" in run(hub, f"topic check device:lamp {own}")
+    assert "belong to the hub" in run(hub, f"topic check account:plugs {own}")
+
+
 def test_a_refused_command_changes_nothing(hub, import_line):
     create_account(hub, "taken", "a/#")
     before = read_access(hub)
@@ -92,6 +104,7 @@ def test_a_refused_command_changes_nothing(hub, import_line):
         ("account update taken", "", 2, "--password-stdin"),
         ("topic allow taken #", "", 2, "account:NAME"),
         ("topic revoke taken", "", 2, "account:NAME"),
+        ("topic check shared publish a", "", 2, "WHO must be account:NAME or device:ID"),
         ("topic revoke account:taken a/secret", "", 1, "a/# still allows"),
         ("topic allow account:taken home/%u/#", "", 2, "{userName} instead of %u"),
         ("topic session delete account:taken", "", 2, "client id"),

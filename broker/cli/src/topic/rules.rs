@@ -134,6 +134,9 @@ pub(super) async fn revoke(args: &RevokeArgs) -> Result<(), CommandError> {
 }
 
 pub(super) async fn check(args: &CheckArgs) -> Result<(), CommandError> {
+    if !matches!(args.who.split_once(':'), Some(("account" | "device", _))) {
+        return Err(CommandError::Usage("WHO must be account:NAME or device:ID".into()));
+    }
     let key = SessionKey::parse(&args.who, args.client_id.as_deref().unwrap_or_default())
         .map_err(to_usage)?;
     let verdict =

@@ -192,7 +192,17 @@ fn judge(access: &AccessList, key: &SessionKey, action: TopicAction, topic: &str
         name::check_subscription(topic)
     };
     let rule = checked.ok().and_then(|()| grants.find(key, action, topic));
+    let mut topics = grants.rules().flat_map(|rule| &rule.topics);
+    let hint = if key.client_id.is_empty() && topics.any(|topic| topic.contains("{clientId}")) {
+        "; give a client id to check the rules with {clientId}"
+    } else {
+        ""
+    };
     let (allowed, reason) = match (checked, rule, action) {
+        (Err(name::NameError::Reserved), ..) if matches!(key.owner, Owner::Device(_)) => (
+            false,
+            "this is not a free topic; a device needs no rule for its own topics of the hub".into(),
+        ),
         (Err(error), ..) => (false, error.to_string()),
         (_, Some(rule), _) => (true, format!("a rule for {} allows it", rule.who)),
         _ if matches!(&key.owner, Owner::Account(name) if !access.accounts().contains_key(name)) => {
@@ -200,7 +210,7 @@ fn judge(access: &AccessList, key: &SessionKey, action: TopicAction, topic: &str
         }
         _ if grants.is_empty() => (false, format!("no rule applies to {who}")),
         (.., TopicAction::Publish) => {
-            (false, format!("no rule allows {who} to publish to this topic"))
+            (false, format!("no rule allows {who} to publish to this topic{hint}"))
         }
         _ if grants.admits(key, topic) => (
             true,
@@ -211,7 +221,9 @@ fn judge(access: &AccessList, key: &SessionKey, action: TopicAction, topic: &str
             "wide filters do not apply to shared subscriptions; a rule must cover the whole filter"
                 .into(),
         ),
-        _ => (false, format!("no rule allows {who} to subscribe to all topics of this filter")),
+        _ => {
+            (false, format!("no rule allows {who} to subscribe to all topics of this filter{hint}"))
+        }
     };
     TopicVerdict {
         allowed,
