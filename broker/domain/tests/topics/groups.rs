@@ -69,6 +69,26 @@ fn members_that_hang_do_not_shrink_the_window_of_a_healthy_one() {
 }
 
 #[test]
+fn members_that_hang_do_not_fill_a_small_partition() {
+    for (count, padding) in [(10, 64 << 10), (20, 64 << 10), (100, 4 << 10)] {
+        let mut hub = SingleShard::new();
+        hub.conditions.settings.queued_bytes_max = 4 << 20;
+        let healthy = add_member(&mut hub, 0);
+        let hanging = Vec::from_iter((1..=count).map(|id| add_member(&mut hub, id)));
+        let mut received = Vec::new();
+        for number in 0..2000 {
+            assert!(hub.publish("t", number, padding));
+            received.extend(hub.receive(healthy));
+            hub.wait(u64::from(number % 10 == 0));
+        }
+        hanging.into_iter().for_each(|member| hub.disconnect(member));
+        received.extend(hub.receive(healthy));
+        received.sort_unstable();
+        assert!(received.into_iter().eq(0..2000), "{count}: {:?}", hub.drops);
+    }
+}
+
+#[test]
 fn a_full_partition_drops_only_messages_that_members_which_hang_have_taken() {
     let mut hub = SingleShard::new();
     let healthy = add_member(&mut hub, 0);
@@ -84,6 +104,7 @@ fn a_full_partition_drops_only_messages_that_members_which_hang_have_taken() {
         hub.wait(2);
     }
     assert!(hub.drops[&DropReason::PartitionFull] <= 16, "{:?}", hub.drops);
+    hub.conditions.settings = TopicSettings::default();
     // Its acknowledgements free the window of a member, also those of dropped messages.
     assert_eq!(hub.receive(hanging[0]).len(), 8);
     assert!((0..16).all(|number| hub.publish("t", number, 64 << 10)));

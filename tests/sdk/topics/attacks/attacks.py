@@ -15,7 +15,7 @@ from chosen_nodes import ChosenNodesHub
 from free_topics import PASSWORD, call
 from mqtt import packet, text
 from raw_mqtt5 import CONNACK, PUBACK, SUBACK
-from topic_site import PERSISTENT, Site
+from topic_site import PERSISTENT, Site, numbers_of
 from transfers import cli
 from waiting import until
 
@@ -263,8 +263,8 @@ def test_members_that_hang(attacker):
     attacker.flood(encode_publish("a/x"))
 
 
-def test_members_that_hang_in_a_full_partition(new_hub):
-    """The partition may drop what it has sent to them, but nothing else."""
+def test_members_that_hang_in_a_small_partition(new_hub):
+    """The healthy member gets their messages when they have left."""
     hub = new_hub("--topics-max-queued-bytes", str(4 << 20)).start()
     site, other, received = Site(hub), Site(hub), []
     healthy, *hanging = [owner.connect().subscribe("$share/g/a") for owner in [site] + [other] * 10]
@@ -274,11 +274,10 @@ def test_members_that_hang_in_a_full_partition(new_hub):
         time.sleep(0.02)
         while healthy.ping():
             received.append(healthy.next())
-    until(
-        lambda: len(received) + sum(len(client.ping()) for client in (healthy, *hanging)) == 200,
-        lambda: f"all messages; the members have {len(received)} and {[len(client.ping()) for client in hanging]}",
-    )
-    assert site.count_drops()["partition_full"]
+    for client in hanging:
+        client.close()
+    received += [healthy.next() for _ in range(200 - len(received))]
+    assert sorted(numbers_of(received)) == list(range(200))
 
 
 @pytest.mark.parametrize("size", [100, 1_000_000])

@@ -20,7 +20,8 @@ use crate::HubError;
 use crate::topics::limits::MEMBER_WINDOW_MAX;
 use crate::topics::{
     AssignmentRecord, DropReason, EnvelopeContent, GroupLock, InFlightRecord, MemberAddress,
-    MemberRecord, Owner, Qos, Receiver, Serial, SessionKey, TopicMessage, TopicRow, name,
+    MemberRecord, Owner, Qos, Receiver, Serial, SessionKey, TopicMessage, TopicRow, TopicSettings,
+    name,
 };
 
 /// The size of the messages of a member at which it gets no further one.
@@ -30,6 +31,8 @@ const MEMBER_BYTES_MAX: usize = 512 << 10;
 const SHARED_WINDOW: usize = 4096;
 /// The bytes in flight that the members share in the same way.
 const SHARED_BYTES: usize = 16 * MEMBER_BYTES_MAX;
+/// Members that hang must not fill a partition with a low limit, so they share at most that limit divided by this number.
+const LIMIT_DIVISOR: usize = 32;
 /// The number of settlements after which the count of the active members begins again.
 const PERIOD_SETTLEMENTS: u64 = 2 * SHARED_WINDOW as u64;
 
@@ -107,32 +110,37 @@ impl Members {
             .copied()
     }
 
-    pub(super) fn add_assignment(&mut self, message: &StoredMessage, assignment: Assignment) {
+    pub(super) fn add_assignment(
+        &mut self,
+        message: &StoredMessage,
+        assignment: Assignment,
+        settings: &TopicSettings,
+    ) {
         self.assignments.insert(message.serial, assignment);
         if let Some(member) = self.all.get_mut(&assignment.member) {
             member.sizes.insert(message.serial, message.size);
             member.bytes += message.size;
-            self.update_room(assignment.member);
+            self.update_room(assignment.member, settings);
         } else {
             self.orphans.insert(message.serial);
         }
     }
 
     /// Returns the key of its row.
-    fn remove_assignment(&mut self, message: Serial) -> Option<Serial> {
+    fn remove_assignment(&mut self, message: Serial, settings: &TopicSettings) -> Option<Serial> {
         let assignment = self.assignments.remove(&message)?;
         self.orphans.remove(&message);
         if let Some(member) = self.all.get_mut(&assignment.member) {
             member.bytes -= member.sizes.remove(&message).unwrap_or_default();
-            self.update_room(assignment.member);
+            self.update_room(assignment.member, settings);
         }
         assignment.key
     }
 
     /// For a dropped message. It stays in the window of its member, which would otherwise get the next one although it hangs.
     fn take_row(&mut self, message: Serial) -> Option<Serial> {
-        if self.orphans.contains(&message) {
-            self.remove_assignment(message)
+        if self.orphans.remove(&message) {
+            self.assignments.remove(&message)?.key
         } else {
             self.assignments.get_mut(&message)?.key.take()
         }
@@ -153,13 +161,14 @@ impl Members {
         Some(())
     }
 
-    fn update_room(&mut self, serial: Serial) {
+    fn update_room(&mut self, serial: Serial, settings: &TopicSettings) {
         let member = &self.all[&serial];
         let is_active = member.period.is_some_and(|last| last + 1 >= self.period());
         let active = self.active.max(self.formerly_active);
         let sharers = if is_active { active.min(self.online) } else { self.online };
         let window = SHARED_WINDOW.div_ceil(sharers.max(1)).min(member.record.window.into());
-        let bytes_max = SHARED_BYTES.div_ceil(sharers.max(1)).min(MEMBER_BYTES_MAX);
+        let shared_bytes = SHARED_BYTES.min(settings.queued_bytes_max / LIMIT_DIVISOR);
+        let bytes_max = shared_bytes.div_ceil(sharers.max(1)).clamp(1, MEMBER_BYTES_MAX);
         if member.sizes.len() < window && member.bytes < bytes_max {
             self.available.insert(serial);
         } else {
@@ -229,7 +238,8 @@ impl TopicShard {
         let Some(group) = self.sessions.get_mut(&lock.group) else { return };
         let Some(members) = &mut group.members else { return };
         members.note_settlement(lock.message);
-        if let Some(key) = members.remove_assignment(lock.message)
+        if let Some(key) =
+            members.remove_assignment(lock.message, &self.context.conditions.settings)
             && let Some(entry) = group.take_assigned(lock.message, key, &mut self.context)
         {
             group.release(entry, &mut self.context);
@@ -294,11 +304,12 @@ impl Session {
         let (Some(members), Some(entry)) = (&mut self.members, self.queue.get(message)) else {
             return Err(HubError::Internal("a group has lost a message".into()));
         };
-        let changes = &mut context.changes;
-        let key = members.remove_assignment(message).unwrap_or_else(|| changes.next_serial());
+        let (changes, settings) = (&mut context.changes, &context.conditions.settings);
+        let key =
+            members.remove_assignment(message, settings).unwrap_or_else(|| changes.next_serial());
         let record = AssignmentRecord { group: self.serial, message, member };
         changes.put(key, TopicRow::Assignment(record), 64);
-        members.add_assignment(&entry.message, Assignment { key: Some(key), member });
+        members.add_assignment(&entry.message, Assignment { key: Some(key), member }, settings);
         members.last_turn = member;
         let MemberRecord { address, connection, .. } = members.all[&member].record;
         let lock = GroupLock {

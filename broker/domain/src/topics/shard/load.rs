@@ -167,13 +167,13 @@ impl ShardLoader {
     pub fn finish(mut self, conditions: Conditions) -> TopicShard {
         self.shard.await_resumes(&conditions);
         self.shard.context.conditions = conditions;
-        let Context { messages, changes, .. } = &mut self.shard.context;
+        let Context { conditions, messages, changes, .. } = &mut self.shard.context;
         for (group, entry) in self.taken {
             if let Some(assignment) = self.assignments.get(&(group, entry.message.serial))
                 && let Some(session) = self.shard.sessions.get_mut(&group)
                 && let Some(members) = &mut session.members
             {
-                members.add_assignment(&entry.message, *assignment);
+                members.add_assignment(&entry.message, *assignment, &conditions.settings);
                 session.queue.send(entry, InFlightRecord::default());
             } else {
                 messages.release(entry, changes);
