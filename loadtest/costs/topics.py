@@ -6,6 +6,8 @@ import resource
 import socket
 import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
 from functools import partial
 
 from rows import PAYLOAD_BYTES, Sample, add_cpu, wait_for_warmup
@@ -60,8 +62,25 @@ def parse_cases(text: str) -> list[str]:
     return [case for case in CASES if {case, *case.split("-")}.intersection(names)]
 
 
+def make_command(server: Server) -> list:
+    return [LOADTEST, "topics", "--json", f"--host={server.addresses[0]}", *server.access_options(True)]
+
+
+@contextmanager
+def run_neighbor(server: Server) -> Iterator[None]:
+    command = [*make_command(server), "--id-prefix=neighbor-", "--rate=20", "--duration=600s"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as neighbor:
+        try:
+            wait_for_warmup(neighbor)
+            yield
+            if neighbor.poll() is not None:
+                sys.exit(f"the neighbor has ended early:\n{neighbor.stderr.read()}")
+        finally:
+            neighbor.kill()
+
+
 def measure_case(server: Server, case: str, options: argparse.Namespace) -> Sample:
-    command = [LOADTEST, "topics", "--json", f"--host={server.addresses[0]}", *server.access_options(True)]
+    command = make_command(server)
     command += [*CASES[case].split(), f"--size={PAYLOAD_BYTES}", f"--duration={options.seconds}"]
     command += [f"--timeout={WAIT_SECONDS_MAX}"] + ["--persistent"] * options.persistent
     generator = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
@@ -117,7 +136,7 @@ def compare_topics(options: argparse.Namespace, hubs: dict[str, list[str]]) -> N
         for run in range(options.runs):
             # Every second run has the reverse order, so that a drift of the machine favors no program.
             for name, create in programs[:: (-1) ** run]:
-                with start(create, 1) as server:
+                with start(create, 1) as server, run_neighbor(server) if options.neighbor else nullcontext():
                     sample = measure_case(server, case, options)
                 results.samples.setdefault(case, {}).setdefault(name, []).append(sample)
                 show(f"run {run + 1} of {options.runs}, {case}, {name}: {describe(sample)}")
