@@ -699,6 +699,7 @@ impl Slot {
         let group = self.entry.group();
         if self.pending.is_none() && group.kind != Kind::Policy {
             note_device_turn();
+            turns::note_client_turn(group.hash);
         }
         let result = turns::poll(group, context, work);
         if let Some(pending) = &mut self.pending

@@ -1,9 +1,13 @@
 //! Metrics of free topics. Each node counts for the partitions that it leads, so the sum over all nodes is that of the hub.
 
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use ironhub_domain::topics::{Commit, DropReason, Outbox, RetainedUsage, Serial, ShardFigures};
-use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
+use metrics::{
+    Counter, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
+    histogram,
+};
 
 use crate::net::metrics::start;
 
@@ -13,6 +17,7 @@ const DROPPED: &str = "ironhub.topics.dropped.total";
 const RETAINED: &str = "ironhub.topics.retained.messages";
 const RETAINED_BYTES: &str = "ironhub.topics.retained.bytes";
 const STALLED: &str = "ironhub.topics.stalled.partitions";
+const SLICE_WAIT: &str = "ironhub.topics.slice.wait.seconds";
 
 /// A busy shard always has undistributed messages, but none of them stays for this long.
 const STALL_SECONDS: u32 = 10;
@@ -51,6 +56,11 @@ pub(super) fn describe() {
     describe_gauge!(RETAINED_BYTES, Unit::Bytes, "size of the retained messages");
     describe_gauge!(STALLED, "partitions with a message that has been undistributed for 10 s");
     gauge!(STALLED).set(0);
+    describe_histogram!(
+        SLICE_WAIT,
+        Unit::Seconds,
+        "time for which the work of busy accounts in a partition has waited for a time slice"
+    );
     for (name, description, _) in GAUGES {
         describe_gauge!(name, description);
         gauge!(name).set(0);
@@ -70,6 +80,11 @@ pub(crate) fn count_commit(commit: &Commit) {
 pub(crate) fn count_delivered(count: u64) {
     static COUNTER: LazyLock<Counter> = LazyLock::new(|| counter!(DELIVERED));
     COUNTER.increment(count);
+}
+
+pub(crate) fn record_slice_wait(time: Duration) {
+    static HISTOGRAM: LazyLock<Histogram> = LazyLock::new(|| histogram!(SLICE_WAIT));
+    HISTOGRAM.record(time);
 }
 
 pub(crate) fn count_drops(reason: DropReason, count: u64) {

@@ -1,5 +1,7 @@
 """Each limit of free topics has a reason code or counts its drops, and appears in the device log."""
 
+import re
+
 import pytest
 
 from free_topics import allow, call
@@ -250,3 +252,23 @@ def test_a_slow_member_gets_only_its_receive_maximum(site):
     slow, fast = (site.connect(receive_maximum=2).subscribe("$share/g/a") for _ in range(2))
     site.connect().publish_all([("a", number) for number in (*range(10), "end")])
     assert sorted(numbers_of([*fast.read_until(), slow.take(PUBLISH), slow.take(PUBLISH)])) == list(range(10))
+
+
+def test_a_busy_account_waits_for_time_slices_and_loses_nothing(hub, site):
+    for _ in range(200):
+        site.connect(**PERSISTENT).subscribe("a").disconnect()
+    reader, other = site.connect().subscribe("a"), Site(hub).connect().subscribe("b")
+    publisher = site.connect()
+
+    def count_waits():
+        metrics = "".join(node.admin("/metrics")[1] for node in hub.nodes)
+        return sum(map(int, re.findall(r"ironhub_topics_slice_wait_seconds_count (\d+)", metrics)))
+
+    before = count_waits()
+    for start in range(0, 2000, 500):
+        publisher.publish_all([("a", number) for number in range(start, start + 500)])
+        other.publish("b", start)
+        assert int(other.next().payload) == start
+    publisher.publish("a", "end")
+    assert numbers_of(reader.read_until()) == list(range(2000))
+    assert count_waits() > before

@@ -129,4 +129,7 @@ request! {
     /// Keeps the envelopes of these lanes in the outbox for a limited time. Replaces the lanes with the same `id`, and returns whether
     /// those were paused until now.
     319 PauseLanes { 1 partition: PartitionId, 2 id: u64, 3 lanes: Vec<Lane> } -> bool, Read at |request| Place::Partition(request.partition);
+
+    /// See `TopicShard::hurry`.
+    320 HurryForward { 1 source: PartitionId, 2 destination: PartitionId } -> (), Repeatable at |request| Place::Partition(request.destination);
 }

@@ -41,7 +41,7 @@ message!(TopicDelivery { 1 serial, 2 qos, 3 retain, 4 packet_id, 5 stage, 6 deta
 names!(Stage { 0 New, 1 Repeated, 2 Received });
 names!(EndReason { 1 Closed, 2 TakenOver, 3 NotAllowed, 4 OverQuota, 5 Operator, 6 Lost, 7 ShuttingDown });
 
-message!(Forward { 1 source, 2 destination, 3 splits, 4 envelopes, 5 held, 6 term, 7 round });
+message!(Forward { 1 source, 2 destination, 3 splits, 4 envelopes, 5 held, 6 term, 7 round, 8 may_wait });
 message!(Envelope { 1 serial, 2 to, 3 content, 4 lane });
 choice!(EnvelopeContent {
     1 Published { 1 message, 2 owner }, 2 Join { 1 filter, 2 member, 3 connection, 4 window, 5 owner }, 3 Leave { 1 filter, 2 member },

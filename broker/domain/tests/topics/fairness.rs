@@ -43,7 +43,7 @@ fn expensive_messages_from_many_partitions_take_turns() {
             hub.shard.accept(forward(source, [count + 1]));
         }
         let commit = hub.shard.work(hub.conditions.clone()).unwrap();
-        for (postponed, count) in commit.forwards.iter().zip(&mut taken) {
+        for ((_, postponed), count) in commit.forwards.iter().zip(&mut taken) {
             *count += u64::from(postponed.is_empty());
         }
     }
@@ -111,7 +111,7 @@ fn the_deliveries_of_a_message_count_for_its_account() {
     // Enough to store all five messages, but not to deliver them.
     hub.conditions.lane_cost_max = 15_000;
     hub.shard.accept(forward(PartitionId::Device(1), 1..=5));
-    assert_eq!(hub.shard.work(hub.conditions).unwrap().forwards, [[3, 4, 5].map(Serial)]);
+    assert_eq!(hub.shard.work(hub.conditions).unwrap().forwards[0].1, [3, 4, 5].map(Serial));
 }
 
 #[test]

@@ -115,7 +115,7 @@ fn later_large_messages_leave_room_for_the_oldest_one() {
     // The first destinations get the later message, and keep their calls open.
     let first = source.begin_calls();
     source.end_calls(&first, Some(Vec::new()));
-    let mut reached = first.len();
+    let mut reached = first.iter().filter(|call| has(call, oldest)).count();
     loop {
         let calls = Vec::from_iter(source.begin_calls().into_iter().filter(|it| has(it, oldest)));
         if calls.is_empty() {
@@ -145,4 +145,50 @@ fn a_shard_knows_the_sources_whose_forwards_wait() {
     assert!(!hub.shard.has_forward_from(PartitionId::Device(2)));
     hub.step();
     assert!(!hub.shard.has_forward_from(source));
+}
+
+#[test]
+fn a_call_with_only_backlogs_may_wait_until_another_account_needs_its_destination() {
+    let mut source = Source::new();
+    source.publish("a", 100, 0);
+    let calls = source.begin_calls();
+    assert!(calls.iter().all(|call| call.may_wait));
+    for (account, urgent) in [("a", 0), ("b", PARTITIONS as usize), ("c", 0)] {
+        source.publish(account, 1, 0);
+        assert!(source.begin_calls().is_empty());
+        assert_eq!(source.0.shard.outbox().take_urgent().len(), urgent, "{account}");
+    }
+    source.end_calls(&calls, Some(Vec::new()));
+    assert!(source.begin_calls().iter().all(|call| !call.may_wait));
+}
+
+#[test]
+fn a_postponed_message_is_a_backlog() {
+    let mut source = Source::new();
+    source.publish("a", 1, 0);
+    let (last, calls) = (source.0.shard.outbox().last(), source.begin_calls());
+    assert!(calls.iter().all(|call| !call.may_wait));
+    source.end_calls(&calls, Some(vec![last]));
+    assert!(source.begin_calls().iter().all(|call| call.may_wait));
+}
+
+#[test]
+fn a_new_round_ends_the_wait_of_the_running_calls() {
+    let mut source = Source::new();
+    source.publish("a", 100, 0);
+    let calls = source.begin_calls();
+    source.0.shard.outbox().pause(vec![Lane(1)]);
+    assert_eq!(source.0.shard.outbox().take_urgent(), destinations_of(&calls));
+}
+
+#[test]
+fn the_large_messages_of_one_account_leave_room_for_those_of_another() {
+    for padding in [50_000, 1_000_000] {
+        let mut source = Source::new();
+        source.publish("a", 20, padding);
+        assert!(!source.begin_calls().is_empty());
+        source.publish("b", 1, 50_000);
+        let last = source.0.shard.outbox().last();
+        assert!(source.begin_calls().iter().any(|call| has(call, last)), "{padding}");
+    }
 }

@@ -78,7 +78,7 @@ fn the_journal_of_a_shard_with_little_memory_is_short() {
     hub.disconnect(client);
     assert!((0..40).all(|number| hub.publish("t", number, 100_000)));
     // A body gets its own row when it leaves the journal.
-    assert_eq!(hub.disk.bodies.borrow().len(), 30);
+    assert_eq!(hub.disk.bodies.borrow().len(), 33);
 }
 
 #[test]

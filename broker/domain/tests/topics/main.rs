@@ -11,4 +11,5 @@ mod reloads;
 mod rules;
 mod sim;
 mod single_shard;
+mod slices;
 mod values;

@@ -139,6 +139,6 @@ fn a_late_forward_of_an_earlier_term_or_round_makes_no_envelope_get_skipped() {
     {
         hub.shard.accept(Forward { term, round, ..forward(PartitionId::Device(1), [serial]) });
         let commit = hub.shard.work(hub.conditions.clone()).unwrap();
-        assert_eq!((commit.forwards[0].len(), commit.outputs.len()), (postponed, 1 - postponed));
+        assert_eq!((commit.forwards[0].1.len(), commit.outputs.len()), (postponed, 1 - postponed));
     }
 }

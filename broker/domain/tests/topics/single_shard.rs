@@ -129,7 +129,10 @@ impl SingleShard {
             distribute(shard, &self.routes);
         }
         let commit = shard.work(self.conditions.clone()).expect("all bodies are stored");
-        assert!(commit.forwards.iter().all(Vec::is_empty), "a publisher is delayed");
+        assert!(
+            commit.forwards.iter().all(|(_, postponed)| postponed.is_empty()),
+            "a publisher is delayed"
+        );
         self.disk.store(&commit);
         shard.outbox().note_stored();
         for (_, ConnectionId(id), output) in commit.outputs {
@@ -138,7 +141,8 @@ impl SingleShard {
         for (reason, count) in commit.drops {
             *self.drops.entry(reason).or_default() += count;
         }
-        !commit.rows.is_empty() || shard.due().is_some_and(|due| due <= now)
+        let wants_slice = self.conditions.has_slice && shard.wants_slice();
+        !commit.rows.is_empty() || wants_slice || shard.due().is_some_and(|due| due <= now)
     }
 }
 

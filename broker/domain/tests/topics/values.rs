@@ -33,6 +33,7 @@ pub fn conditions(now: u64) -> Conditions {
         memory_max: 1 << 30,
         patience_ms: 5000,
         lane_cost_max: usize::MAX,
+        has_slice: true,
         ..Conditions::default()
     }
 }
@@ -87,6 +88,7 @@ pub fn forward(source: PartitionId, serials: impl IntoIterator<Item = u64>) -> F
         splits: 0,
         envelopes: envelopes.collect(),
         held: Vec::new(),
+        may_wait: false,
     }
 }
 

@@ -7,6 +7,7 @@
 //! therefore share their time, and so do those of an address without a login: once they have used it, they wait until
 //! all others had a turn. Many such addresses also have a common limit ([`strangers`]).
 
+mod competition;
 mod strangers;
 
 use std::cell::{Cell, RefCell};
@@ -15,6 +16,8 @@ use std::time::{Duration, Instant};
 
 use tokio::task::yield_now;
 
+pub use self::competition::has_competition;
+pub(crate) use self::competition::note_client_turn;
 use self::strangers::Strangers;
 
 /// Time after which a connection reads no more data in the same turn.

@@ -379,6 +379,7 @@ answers! { leader:
     SendInputs { partition, channel, number, inputs } => leader.call_shard(partition, move |task, reply| task.take_inputs(channel, number, inputs, reply)).await;
     ReceiveOutputs { partition, channel, number } => leader.call_shard(partition, move |task, reply| task.channels.poll(channel, number, reply)).await;
     ForwardEnvelopes { forward } => leader.call_shard(forward.destination, |task, reply| task.accept(forward, reply)).await;
+    HurryForward { source, destination } => leader.ask_shard(destination, move |task| { task.shard.hurry(source); Ok(()) }).await;
     FlushOutbox { partition, last } => leader.call_shard(partition, move |task, reply| task.flushes.add(last, reply, task.shard.outbox())).await;
     PauseLanes { partition, id, lanes } => leader.ask_shard(partition, move |task| Ok(task.flushes.pause(id, lanes, task.shard.outbox()))).await;
     ChangeRoutes { change } => leader.change_topic_routes(change).await;

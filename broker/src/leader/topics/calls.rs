@@ -1,4 +1,4 @@
-//! The calls of a shard to the system leader and to other shards. All are repeated until they succeed.
+//! The calls of a shard to the system leader and to other shards. All but [`HurryForward`] are repeated until they succeed.
 
 use std::future::pending;
 
@@ -6,7 +6,7 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use ironhub_api::requests::topics::{
-    ChangeRoutes, FlushOutbox, ForwardEnvelopes, ReadRetained, StoreRetained,
+    ChangeRoutes, FlushOutbox, ForwardEnvelopes, HurryForward, ReadRetained, StoreRetained,
 };
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
@@ -30,6 +30,7 @@ enum Answer {
         round: u32,
         postponed: Option<Vec<Serial>>,
     },
+    Hurried,
     /// The routes that the system partition has for this one.
     StoredRoutes(RouteChange),
     RoutesChanged {
@@ -88,6 +89,12 @@ impl Calls {
             self.start(async move |leader, _| {
                 let postponed = attempt(leader.call(ForwardEnvelopes { forward })).await;
                 Answer::Forwarded { destination, round, postponed }
+            });
+        }
+        for destination in shard.outbox().take_urgent() {
+            self.start(async move |leader, partition| {
+                attempt(leader.call(HurryForward { source: partition.id(), destination })).await;
+                Answer::Hurried
             });
         }
     }
@@ -154,6 +161,7 @@ impl Calls {
                 Answer::Forwarded { destination, round, postponed } => {
                     shard.outbox().end_forward(destination, round, postponed)
                 }
+                Answer::Hurried => {}
                 Answer::StoredRoutes(stored) => {
                     self.revision = Some(stored.revision);
                     shard.routes().reset(stored.added);

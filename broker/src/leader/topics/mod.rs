@@ -11,6 +11,7 @@ mod host;
 mod reservations;
 mod retained;
 mod routes;
+mod slices;
 mod task;
 
 use std::sync::Arc;

@@ -1,6 +1,5 @@
 //! The task of a shard: passes requests to it, stores its commits one at a time, and then sends their outputs.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,6 +18,7 @@ use ironhub_domain::topics::{
     ChannelId, Commit, Conditions, ConnectionId, EnvelopeContent, Forward, Input, RouteKey, Serial,
     SessionKey, TopicShard, name,
 };
+use ironhub_net::turns;
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
@@ -27,6 +27,7 @@ use super::calls::Calls;
 use super::channels::Channels;
 use super::flushes::Flushes;
 use super::host::PartitionHost;
+use super::slices::{self, Slices};
 use super::{Job, MAILBOX_MAX, Reply};
 use crate::leader::context::PartitionContext;
 use crate::leader::dispatch::calls::RETRY_PAUSE;
@@ -46,6 +47,7 @@ const MEMORY_MIN: usize = 16 << 20;
 
 /// The sender of a forward. It also waits for the routes of the groups that its members have joined.
 struct Forwarder {
+    source: PartitionId,
     routes: Vec<RouteKey>,
     reply: Reply<Vec<Serial>>,
 }
@@ -62,11 +64,12 @@ pub(in crate::leader) struct ShardTask {
     /// The number of splits that the partition has had. The next one begins with the end of the term.
     splits: usize,
     calls: Calls,
+    slices: Slices,
     /// The inputs since the shard last worked, and the senders that wait for it.
     new_inputs: usize,
     senders: Vec<Reply<()>>,
-    /// In the order of the forwards that are not stored yet.
-    forwarders: VecDeque<Forwarder>,
+    /// Of the forwards that are not stored yet, the oldest first.
+    forwarders: Vec<Forwarder>,
     stored_forwarders: Vec<(Forwarder, Vec<Serial>)>,
     deletions: Vec<Reply<bool>>,
     gauges: ShardGauges,
@@ -117,6 +120,7 @@ impl ShardTask {
                 }
                 (stored, deletions) = &mut storing => task.finish(stored?, deletions),
                 () = task.calls.next(&mut task.shard) => {}
+                () = task.slices.granted() => {}
                 job = jobs.recv() => job.ok_or(HubError::ShuttingDown)?(&mut task),
                 () = async {}, if pause == Some(Duration::ZERO) => {}
                 () = &mut timer, if pause.is_some() => {}
@@ -163,10 +167,11 @@ impl ShardTask {
             channels: Channels::default(),
             splits: layout.count_splits(context.id()),
             calls: Calls::new(leader.clone(), context.partition().clone()),
+            slices: Slices::default(),
             new_inputs: 0,
             lacked_facts: false,
             senders: Vec::new(),
-            forwarders: VecDeque::new(),
+            forwarders: Vec::new(),
             stored_forwarders: Vec::new(),
             flushes: Flushes::default(),
             deletions: Vec::new(),
@@ -196,7 +201,7 @@ impl ShardTask {
         self.senders.drain(..).for_each(|reply| drop(reply.send(Ok(()))));
         self.calls.start_subscriptions(&mut self.shard, now, true);
         let (commit, deletions) =
-            (self.shard.work(conditions)?, std::mem::take(&mut self.deletions));
+            (self.make_commit(conditions)?, std::mem::take(&mut self.deletions));
         self.calls.start_subscriptions(&mut self.shard, now, false);
         if !commit.rows.is_empty() {
             return Ok(Next::Store(commit, deletions));
@@ -211,12 +216,32 @@ impl ShardTask {
         ))
     }
 
+    /// Uses a time slice if one is free, and otherwise asks for one if the shard needs it.
+    fn make_commit(&mut self, conditions: Conditions) -> Result<Commit, HubError> {
+        // A node does not know how many clients the other nodes have.
+        let is_shared =
+            turns::has_competition() || !self.leader.state.links.network.others().is_empty();
+        let has_slice = self.slices.take() || !is_shared;
+        let began = Instant::now();
+        let commit = self.shard.work(Conditions { has_slice, ..conditions })?;
+        if has_slice && is_shared {
+            slices::note_work(began.elapsed());
+        }
+        // While it stores the commit of a slice, the shard could not use the next one.
+        if self.shard.wants_slice() && (!has_slice || commit.rows.is_empty()) {
+            self.slices.ask();
+        }
+        Ok(commit)
+    }
+
     fn finish(&mut self, commit: Commit, deletions: Vec<Reply<bool>>) {
         count_commit(&commit);
         self.shard.outbox().note_stored();
         self.channels.send(commit.outputs);
-        self.stored_forwarders
-            .extend(self.forwarders.drain(..commit.forwards.len()).zip(commit.forwards));
+        for (source, postponed) in commit.forwards {
+            let oldest = self.forwarders.extract_if(.., |it| it.source == source).next();
+            self.stored_forwarders.extend(oldest.map(|forwarder| (forwarder, postponed)));
+        }
         commit.reports.into_iter().for_each(device_log::record);
         deletions.into_iter().for_each(|reply| drop(reply.send(Ok(true))));
     }
@@ -274,6 +299,8 @@ impl ShardTask {
 
     pub(in crate::leader) fn accept(&mut self, forward: Forward, reply: Reply<Vec<Serial>>) {
         if forward.splits != self.splits || self.shard.has_forward_from(forward.source) {
+            // The source has given up its earlier call, and will repeat this one.
+            self.shard.hurry(forward.source);
             return drop(reply.send(Err(HubError::Busy)));
         }
         let routes = forward.envelopes.iter().filter_map(|envelope| match &envelope.content {
@@ -282,7 +309,7 @@ impl ShardTask {
             }
             _ => None,
         });
-        self.forwarders.push_back(Forwarder { routes: routes.collect(), reply });
+        self.forwarders.push(Forwarder { source: forward.source, routes: routes.collect(), reply });
         self.shard.accept(forward);
     }
 
@@ -317,6 +344,7 @@ fn read_conditions(
         is_disk_full: facts.condition.disk.check_telemetry().is_err(),
         patience_ms: patience.as_millis() as u64,
         lane_cost_max: LANE_COST_MAX,
+        has_slice: false,
     })
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::device_log::Report;
+use crate::ids::PartitionId;
 use crate::partition::Stream;
 use crate::topics::{ChannelId, ConnectionId, DropReason, Output, Serial, TopicMessage, TopicRow};
 
@@ -21,8 +22,8 @@ pub struct Commit {
     /// From [`Host::route`](super::Host::route).
     pub events: Vec<(Stream, Bytes)>,
     pub outputs: Vec<(ChannelId, ConnectionId, Output)>,
-    /// For each further [forward](super::TopicShard::accept) that has ended: the envelopes that it has postponed.
-    pub forwards: Vec<Vec<Serial>>,
+    /// For each further [forward](super::TopicShard::accept) that has ended: its source, and the envelopes that it has postponed.
+    pub forwards: Vec<(PartitionId, Vec<Serial>)>,
     pub published: u64,
     pub drops: BTreeMap<DropReason, u64>,
     pub reports: Vec<Report>,

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::allowance::Work;
 use super::operations::Unfinished;
 use super::session::{SESSION_MEMORY, Session};
 use super::{Conditions, Context, RECEIVER_COST, TopicShard};
@@ -103,13 +104,18 @@ impl TopicShard {
     }
 
     pub(super) fn take_connect(&mut self) -> Result<bool, HubError> {
-        let Some(connection) = self.connects.pop() else { return Ok(false) };
+        let may_connect = |lane| self.context.allowances.remains(Work::Connects, lane);
+        let Some((lane, connection)) = self.connects.pop_among(may_connect) else {
+            return Ok(false);
+        };
         let before = self.context.changes.cost;
         self.context.changes.cost += RECEIVER_COST;
         if let Some(candidate) = self.candidates.remove(&connection) {
             self.connect(candidate)?;
         }
-        self.connects.spend(self.context.changes.cost - before);
+        let cost = self.context.changes.cost - before;
+        self.connects.spend(cost);
+        self.context.allowances.spend(Work::Connects, lane, cost);
         Ok(true)
     }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::allowance::Work;
 use super::messages::Entry;
 use super::queue::InFlight;
 use super::session::Session;
@@ -17,6 +18,8 @@ use crate::topics::{
 
 /// The cost after which a session lets the others have their turn.
 pub(super) const TURN_COST: usize = 128 << 10;
+/// The cost of waking a connection, and of its write. Thousands of these at once would delay all other connections of their threads.
+const WRITE_COST: usize = 1024;
 /// The size of the messages that a watch keeps, unless it has only one.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
 
@@ -99,6 +102,13 @@ impl Session {
             return Ok(());
         }
         let Some(attachment) = &mut self.attachment else { return Ok(()) };
+        if attachment.resend_after.is_some()
+            && !self.queue.in_flight().is_empty()
+            && !context.allowances.admit(Work::Requests, self.quota.lane)
+        {
+            self.block(context);
+            return Ok(());
+        }
         let mut deliveries = attachment
             .resend_after
             .take()
@@ -130,6 +140,7 @@ impl Session {
             self.put_in_flight(entry, record);
         }
         if !deliveries.is_empty() {
+            context.changes.cost += WRITE_COST;
             self.send(Output::Deliveries(deliveries), context);
         }
         Ok(())
@@ -165,7 +176,8 @@ impl Session {
         after: Serial,
         context: &mut Context,
     ) -> Result<Vec<TopicDelivery>, HubError> {
-        let (mut deliveries, mut forbidden) = (Vec::new(), Vec::new());
+        let (mut deliveries, mut forbidden, before) =
+            (Vec::new(), Vec::new(), context.changes.cost);
         for InFlight { record, entry } in
             self.queue.in_flight().iter().filter(|sent| sent.record.message > after)
         {
@@ -184,6 +196,7 @@ impl Session {
                 deliveries.push(to_delivery(entry, record.packet_id, stage, message));
             }
         }
+        context.allowances.spend(Work::Requests, self.quota.lane, context.changes.cost - before);
         for message in forbidden {
             self.queue
                 .remove(message)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::allowance::{Allowances, Work};
 use super::messages::cost_of;
 use super::{Forward, RECEIVER_COST, TopicShard};
 use crate::HubError;
@@ -19,6 +20,8 @@ const MORE_IDENTIFIERS_MAX: usize = 16_384;
 
 /// The work for a receiver in later commits and in its frontend, which also counts for the lane of the message.
 const DELIVERY_COST: usize = 60;
+/// The same for a group, in addition to the size of the message: it goes to a member, and is settled.
+const GROUP_COST: usize = 512;
 
 /// One of this many forwards begins without the debts of the previous one, so that no source is always postponed.
 const DEBT_FREE_ONE_IN: u32 = 32;
@@ -29,6 +32,7 @@ pub(super) struct Incoming {
     last: Serial,
     /// The lanes of which envelopes are missing or postponed.
     held: BTreeSet<Lane>,
+    may_wait: bool,
     has_begun: bool,
     /// The lanes of which envelopes are postponed.
     stopped: BTreeSet<Lane>,
@@ -38,20 +42,26 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    /// Returns the next envelope that is new and whose lane has not reached this cost, and moves the position behind it.
-    fn next(&mut self, position: &mut SourcePosition, cost_max: usize) -> Option<Envelope> {
+    /// Returns the next envelope that is new and whose lane has reached neither limit, and moves the position behind it.
+    fn next(
+        &mut self,
+        position: &mut SourcePosition,
+        cost_max: usize,
+        allowances: &Allowances,
+    ) -> Option<Envelope> {
         if !std::mem::replace(&mut self.has_begun, true) {
             for lane in &self.held {
                 position.behind.entry(*lane).or_insert(position.last);
             }
         }
         for envelope in &mut self.envelopes {
-            let Envelope { serial, lane, .. } = envelope;
+            let Envelope { serial, lane, to, .. } = envelope;
             let reached = position.behind.get_mut(&lane).unwrap_or(&mut position.last);
             if serial <= *reached {
                 continue;
             }
             if !self.stopped.contains(&lane)
+                && (to.is_some() || allowances.remains(Work::Intake, lane))
                 && self.costs.get(&lane).is_none_or(|cost| *cost < cost_max)
             {
                 *reached = serial;
@@ -75,10 +85,33 @@ impl TopicShard {
     /// Whether a forward of this source waits. Another one must then be refused: a source repeats its call after each broken link, so
     /// copies would pile up in a shard that is slow.
     pub fn has_forward_from(&self, source: PartitionId) -> bool {
-        self.incoming.iter().any(|incoming| incoming.source == source)
+        self.incoming.iter().chain(&self.deferred).any(|incoming| incoming.source == source)
     }
 
-    /// Forwards take effect in the order of these calls; see [`Commit::forwards`](super::Commit::forwards).
+    /// Lets the [deferred](Forward::may_wait) forward of a source run without a time slice, because other lanes wait behind it.
+    pub fn hurry(&mut self, source: PartitionId) {
+        let at = self.deferred.iter().position(|deferred| deferred.source == source);
+        let found = at.and_then(|at| self.deferred.remove(at));
+        self.incoming.extend(found.map(|deferred| Incoming { may_wait: false, ..deferred }));
+    }
+
+    /// For the start of a time slice. The deferred forwards go first, because the others need no slice.
+    pub(super) fn resume_forwards(&mut self) {
+        let begun = self.incoming.pop_front_if(|first| first.has_begun);
+        while let Some(last) = self.deferred.pop_back() {
+            self.incoming.push_front(last);
+        }
+        begun.into_iter().for_each(|begun| self.incoming.push_front(begun));
+    }
+
+    /// Keeps the forwards for which a time slice was too short until the next one.
+    pub(super) fn defer_forwards(&mut self) {
+        while let Some(at) = self.incoming.iter().position(|it| it.may_wait && !it.has_begun) {
+            self.deferred.extend(self.incoming.remove(at));
+        }
+    }
+
+    /// The forwards of a source take effect in the order of these calls; see [`Commit::forwards`](super::Commit::forwards).
     pub fn accept(&mut self, mut forward: Forward) {
         let round = (forward.term, forward.round);
         let newest = self.source_rounds.entry(forward.source).or_default();
@@ -86,10 +119,12 @@ impl TopicShard {
         // An earlier round has matched with other routes, and would move the position past envelopes that the current one is sending.
         let refused =
             if round < *newest { std::mem::take(&mut forward.envelopes) } else { Vec::new() };
-        self.incoming.push_back(Incoming {
+        let queue = if forward.may_wait { &mut self.deferred } else { &mut self.incoming };
+        queue.push_back(Incoming {
             source: forward.source,
             last: forward.envelopes.last().map(|last| last.serial).unwrap_or_default(),
             held: forward.held.into_iter().collect(),
+            may_wait: forward.may_wait,
             has_begun: false,
             stopped: BTreeSet::new(),
             costs: BTreeMap::new(),
@@ -107,19 +142,20 @@ impl TopicShard {
         // Also without a subscriber: only the commit proves that no other leader has a newer one.
         self.are_counters_changed = true;
         let position = self.counters.positions.entry(incoming.source).or_default();
-        let Some(Envelope { lane, content, .. }) = incoming.next(position, cost_max) else {
+        let Some(Envelope { lane, content, to, .. }) =
+            incoming.next(position, cost_max, &self.context.allowances)
+        else {
             self.end_forward(cost_max);
             return Ok(true);
         };
         // A quarter of the bytes counts for the lane, so that a full forward fits its budget unless others wait.
         let uncounted = self.context.changes.cost + content.size() / 4 * 3;
         self.context.changes.cost += 4 * RECEIVER_COST;
-        let mut deliveries = 0;
+        let mut later_cost = 0;
         match content {
             EnvelopeContent::Published { message, .. } => {
-                let receivers = self.find_receivers(&message);
+                let receivers = self.find_receivers(&message, &mut later_cost);
                 self.context.retained.note_live(&message, &receivers);
-                deliveries = receivers.len();
                 self.enqueue(message, receivers);
             }
             EnvelopeContent::Join { filter, owner, member, connection, window } => {
@@ -133,8 +169,11 @@ impl TopicShard {
             EnvelopeContent::Settle(lock) => self.take_settlement(lock),
             EnvelopeContent::Return { group, message } => self.take_return(group, message),
         }
-        *self.incoming[0].costs.entry(lane).or_default() +=
-            self.context.changes.cost.saturating_sub(uncounted) + DELIVERY_COST * deliveries;
+        let cost = self.context.changes.cost.saturating_sub(uncounted) + later_cost;
+        *self.incoming[0].costs.entry(lane).or_default() += cost;
+        if to.is_none() {
+            self.context.allowances.spend(Work::Intake, lane, cost);
+        }
         self.context.retained.have_next_turn = self.context.messages.is_journal_full();
         Ok(true)
     }
@@ -142,7 +181,7 @@ impl TopicShard {
     /// One envelope can cost many budgets. The excess is the *debt* of its lane, which the waiting forwards pay.
     fn end_forward(&mut self, cost_max: usize) {
         let Some(ended) = self.incoming.pop_front() else { return };
-        self.context.changes.commit.forwards.push(ended.postponed);
+        self.context.changes.commit.forwards.push((ended.source, ended.postponed));
         self.ended_forwards += 1;
         // Sources often arrive in a fixed order, so a plain count could always choose the same one.
         let draw = KeyHash::of(self.ended_forwards.to_le_bytes()).high_bits();
@@ -154,8 +193,9 @@ impl TopicShard {
         }
     }
 
-    /// A session with several matching subscriptions gets one copy, with the highest QoS (MQTT 5.0 §3.3.4).
-    fn find_receivers(&mut self, message: &TopicMessage) -> Vec<Receiver> {
+    /// A session with several matching subscriptions gets one copy, with the highest QoS (MQTT 5.0 §3.3.4). Adds the work for the
+    /// deliveries to `later_cost`.
+    fn find_receivers(&mut self, message: &TopicMessage, later_cost: &mut usize) -> Vec<Receiver> {
         let (changes, mut found) = (&mut self.context.changes, Vec::new());
         changes.cost += 4 * (self.context.filters.find(&message.topic, &mut found) + found.len());
         found.sort_by_key(|(session, _)| *session);
@@ -179,7 +219,15 @@ impl TopicShard {
                 Some(_) if receivers.len() == PARTITION_SESSIONS_MAX => {
                     changes.count_drop(DropReason::PartitionFull)
                 }
-                receiver => receivers.extend(receiver),
+                Some(receiver) => {
+                    *later_cost += if session.members.is_some() {
+                        GROUP_COST + message.size()
+                    } else {
+                        DELIVERY_COST
+                    };
+                    receivers.push(receiver)
+                }
+                None => {}
             }
         }
         receivers

@@ -40,6 +40,7 @@ impl TopicShard {
             subscription_count: 0,
             routes: Default::default(),
             quotas: Default::default(),
+            allowances: Default::default(),
             retained: Default::default(),
             connections: Default::default(),
             ready: Default::default(),
@@ -61,10 +62,11 @@ impl TopicShard {
             candidates: Default::default(),
             connects: Default::default(),
             incoming: Default::default(),
+            deferred: Default::default(),
             ended_forwards: 0,
             source_rounds: BTreeMap::new(),
             compaction_due: None,
-            first_step: 0,
+            first_steps: [0; 2],
             context,
         };
         ShardLoader {

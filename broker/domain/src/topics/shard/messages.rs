@@ -24,7 +24,7 @@ const JOURNAL_MEMORY_PART: usize = 16;
 const SHORT_LIST_WEIGHT: usize = 32;
 
 /// The cost of searching the queue of a session for a message.
-const SEARCH_COST: usize = RECEIVER_COST;
+const SEARCH_COST: usize = 4 * RECEIVER_COST;
 
 pub(super) struct StoredMessage {
     pub(super) serial: Serial,
@@ -288,8 +288,13 @@ impl MessageStore {
         self.journal_bytes > self.journal_bytes_max
     }
 
+    /// Time slices compact the journal before it is full, so that the commits between them need not.
+    fn is_journal_large(&self) -> bool {
+        self.journal_bytes > self.journal_bytes_max / 4 * 3
+    }
+
     pub(super) fn due(&self) -> Option<RunningMs> {
-        if self.is_journal_full() || !self.overlong.is_empty() {
+        if self.is_journal_large() || !self.overlong.is_empty() {
             return Some(RunningMs(0));
         }
         self.journal.front().map(|row| row.due)
@@ -310,8 +315,8 @@ impl MessageStore {
         changes: &mut Changes,
         find: impl Fn(Serial, Serial) -> Option<&'a Entry>,
     ) {
-        let is_full = self.is_journal_full();
-        let Some((message, sessions)) = self.overlong.pop_front_if(|_| !is_full) else {
+        let is_large = self.is_journal_large();
+        let Some((message, sessions)) = self.overlong.pop_front_if(|_| !is_large) else {
             return self.spill(changes, find);
         };
         if let Some(message) = message.upgrade() {

@@ -8,9 +8,10 @@
 //! | `connections`, `operations` | connects and resumes; the PUBLISH, SUBSCRIBE and other packets of a client |
 //! | `outbox`, `intake` | envelopes to and from the shards |
 //! | `session`, `subscriptions`, `delivery` | the life of a session, its filters, and the messages to its client |
-//! | `quota`, `throttle`, `turns` | the limits of each owner, and its share of the work |
+//! | `quota`, `throttle`, `turns`, `allowance` | the limits of each owner, and its share of the work |
 //! | `group`, `retained` | shared subscriptions; retained messages for new subscriptions |
 
+mod allowance;
 mod changes;
 mod connections;
 mod delivery;
@@ -37,6 +38,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use self::allowance::{Allowances, Work};
 use self::changes::Changes;
 pub use self::changes::Commit;
 use self::connections::Candidate;
@@ -113,6 +115,9 @@ pub struct Conditions {
     pub patience_ms: u64,
     /// The work for one [`Lane`] after which its other messages are postponed. The waiting forwards share it. A receiver costs 80.
     pub lane_cost_max: usize,
+    /// Whether this commit has a time slice of the thread. Otherwise, each lane gets only a small allowance of work, and compactions
+    /// wait; see [`TopicShard::wants_slice`].
+    pub has_slice: bool,
 }
 
 pub struct TopicShard {
@@ -127,12 +132,14 @@ pub struct TopicShard {
     candidates: BTreeMap<ConnectionId, Candidate>,
     connects: Turns<ConnectionId>,
     incoming: VecDeque<Incoming>,
+    /// The forwards that wait for a time slice.
+    deferred: VecDeque<Incoming>,
     ended_forwards: u64,
     /// The highest term and round in the forwards of each source.
     source_rounds: BTreeMap<PartitionId, (u64, u32)>,
     compaction_due: Option<RunningMs>,
-    /// The kind of work that begins the next commit.
-    first_step: usize,
+    /// The kind of work that begins the next commit without a time slice, and the next one with it.
+    first_steps: [usize; 2],
     context: Context,
 }
 
@@ -147,11 +154,12 @@ struct Context {
     subscription_count: usize,
     routes: RouteSet,
     quotas: Quotas,
+    allowances: Allowances,
     retained: RetainedReads,
     connections: BTreeMap<ConnectionId, Serial>,
     /// The sessions that have work.
     ready: Turns<Serial>,
-    /// The sessions that wait for the outbox or for routes.
+    /// The sessions that wait for the outbox, for routes or for a time slice.
     blocked: Vec<Serial>,
     timers: BTreeSet<(RunningMs, Serial)>,
     /// A read that failed at the end of a session. It cancels the commit, which would drop the message.
@@ -201,33 +209,52 @@ impl TopicShard {
         let has_intake = !self.incoming.is_empty() || context.retained.has_pages();
         if has_intake
             || !self.inputs.is_empty()
-            || !self.connects.is_empty()
+            || self.connects.lanes().any(|lane| context.allowances.remains(Work::Connects, lane))
             || !context.ready.is_empty()
             || context.changes.has_garbage()
+            || context.messages.is_journal_full()
         {
             return Some(RunningMs(0));
         }
         let timer = context.timers.first().map(|(due, _)| *due);
-        [timer, context.messages.due(), context.routes.due(), self.compaction_due]
-            .into_iter()
-            .flatten()
-            .min()
+        // `wants_slice` reports an overdue one.
+        let compaction = self.next_compaction().filter(|due| *due > context.conditions.now);
+        [timer, compaction, context.routes.due()].into_iter().flatten().min()
+    }
+
+    fn next_compaction(&self) -> Option<RunningMs> {
+        self.context.messages.due().into_iter().chain(self.compaction_due).min()
+    }
+
+    /// Whether there is work that needs a [time slice](Conditions::has_slice), or soon will. It does not count for [`Self::due`].
+    pub fn wants_slice(&self) -> bool {
+        !self.deferred.is_empty()
+            || !self.connects.is_empty()
+            || self.context.allowances.wants_slice()
+            || self.next_compaction().is_some_and(|due| due <= self.context.conditions.now)
     }
 
     /// Does the work that fits one commit. The previous commit must be durable. After an error, the shard must be dropped.
     pub fn work(&mut self, conditions: Conditions) -> Result<Commit, HubError> {
+        let has_slice = conditions.has_slice;
         self.wake_sessions(conditions);
+        if has_slice {
+            self.context.allowances.begin_slice();
+            self.resume_forwards();
+        }
         self.evict();
-        let first = std::mem::take(&mut self.first_step);
+        let first = std::mem::take(&mut self.first_steps[usize::from(has_slice)]);
         for at in (first..STEPS.len()).chain(0..first) {
             let (step, share) = STEPS[at];
             if self.context.changes.cost >= COMMIT_COST_MAX {
-                self.first_step = at;
+                self.first_steps[usize::from(has_slice)] = at;
                 break;
             }
             let end = COMMIT_COST_MAX.min(self.context.changes.cost + share);
             while self.context.changes.cost < end && step(self)? {}
         }
+        self.context.allowances.end_slice();
+        self.defer_forwards();
         self.context.failure.take().map_or_else(|| Ok(self.take_commit()), Err)
     }
 
@@ -239,7 +266,8 @@ impl TopicShard {
         if !Arc::ptr_eq(&before.access, &context.conditions.access) {
             self.sessions.values_mut().for_each(|session| session.request_review(context));
         }
-        if context.outbox.take_progress() | context.routes.take_progress() {
+        let has_wanted_slice = context.conditions.has_slice && context.allowances.wants_slice();
+        if context.outbox.take_progress() | context.routes.take_progress() | has_wanted_slice {
             for serial in std::mem::take(&mut context.blocked) {
                 self.sessions
                     .get_mut(&serial)
@@ -290,6 +318,9 @@ impl TopicShard {
 
     fn compact(&mut self) -> Result<bool, HubError> {
         let Context { conditions, changes, messages, outbox, .. } = &mut self.context;
+        if !conditions.has_slice && !messages.is_journal_full() {
+            return Ok(false);
+        }
         if messages.due().is_some_and(|due| due <= conditions.now) {
             messages.compact(changes, |session, message| {
                 self.sessions.get(&session)?.queue.get(message)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::allowance::Work;
 use super::session::Session;
 use super::{Context, RECEIVER_COST};
 use crate::device::rate_limit::Volume;
@@ -49,9 +50,15 @@ impl Session {
             let Some(connection) = &mut self.record.connection else { return };
             let is_new = count > connection.operations;
             connection.operations = connection.operations.max(count);
+            let before = context.changes.cost;
             context.changes.cost += 64;
             let (filters, wait) = self.execute(operation, is_new, context);
             self.store(context);
+            context.allowances.spend(
+                Work::Requests,
+                self.quota.lane,
+                context.changes.cost - before,
+            );
             let Some(attachment) = &mut self.attachment else { return };
             match (attachment.unfinished.back_mut(), wait) {
                 (Some(last), Wait::Nothing) if last.filters.is_empty() && filters.is_empty() => {
@@ -99,7 +106,10 @@ impl Session {
         } else if is_early {
             self.block(context);
             self.wake_at(until, context);
-        } else if is_publish && !context.has_outbox_room(&self.quota) {
+        } else if is_publish && !context.has_outbox_room(&self.quota)
+            || (is_publish || is_subscribe)
+                && !context.allowances.admit(Work::Requests, self.quota.lane)
+        {
             self.block(context);
         } else if (is_publish || is_subscribe) && !self.passes_throttle(context) {
             self.report(Event::MessageDelayed, Cause::RateLimited, "free topics", context);

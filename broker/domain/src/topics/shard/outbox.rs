@@ -30,6 +30,8 @@ const OWNER_JOINS_MAX: usize = 8 * OWNER_SHARED_SUBSCRIPTIONS_MAX;
 const BYTES_MAX: usize = 32 << 20;
 /// Every forward lists the lanes that wait. If there are more, all wait.
 const SLOW_LANES_MAX: usize = 256;
+/// The number of envelopes for one destination from which a lane has a backlog.
+const BACKLOG_MIN: usize = 40;
 /// The memory of an envelope in the queue of one destination.
 const QUEUE_ENTRY_BYTES: usize = size_of::<(Serial, Lane)>();
 
@@ -47,6 +49,9 @@ pub struct Forward {
     pub envelopes: Vec<Envelope>,
     /// The lanes of which later envelopes are left out.
     pub held: Vec<Lane>,
+    /// All lanes with envelopes for the destination have a backlog, so the call may wait for a time slice. When that changes, the source
+    /// [asks](Outbox::take_urgent) for the reply.
+    pub may_wait: bool,
 }
 
 struct Pending {
@@ -82,6 +87,8 @@ struct Destination {
     refused: Option<Serial>,
     /// For the lanes of which the destination has recently postponed envelopes.
     windows: BTreeMap<Lane, Window>,
+    /// While the running call [may wait](Forward::may_wait): the lanes that had a backlog when it began, sorted. Otherwise empty.
+    backlogs: Vec<Lane>,
 }
 
 /// Numbers of envelopes of a lane in a call.
@@ -93,12 +100,12 @@ struct Window {
 
 impl Destination {
     /// Returns the envelopes and the held lanes of the next call. It is full at `share` bytes. A lane gets half of that, so that others can
-    /// pass it. An envelope above that half is *large*, and needs room elsewhere: `admit` takes its serial and its size.
+    /// pass it. An envelope above that half is *large*, and needs room elsewhere: `admit` takes it and its size.
     fn begin_call(
         &mut self,
         pending: &BTreeMap<Serial, Pending>,
         share: usize,
-        mut admit: impl FnMut(Serial, usize) -> bool,
+        mut admit: impl FnMut(&Envelope, usize) -> bool,
     ) -> (Vec<Envelope>, Vec<Lane>) {
         let (mut envelopes, mut bytes, mut small_bytes) = (Vec::new(), 0, 0);
         let (mut lane_bytes, mut held) = (BTreeMap::new(), BTreeSet::new());
@@ -116,7 +123,7 @@ impl Destination {
             let (size, used) = (envelope.content.size(), lane_bytes.entry(*lane).or_insert(0));
             if *used + size <= share / 2 {
                 small_bytes += size;
-            } else if *used > 0 || !admit(*serial, size) {
+            } else if *used > 0 || !admit(envelope, size) {
                 self.refused = self.refused.or((*used == 0).then_some(*serial));
                 held.insert(*lane);
                 continue;
@@ -129,6 +136,26 @@ impl Destination {
             }
         }
         (envelopes, held.into_iter().collect())
+    }
+
+    /// Returns all lanes of the queue if each has many or expensive envelopes, and otherwise none.
+    fn find_backlogs(&self) -> Vec<Lane> {
+        let mut counts = BTreeMap::<Lane, usize>::new();
+        self.queue.iter().for_each(|(_, lane)| *counts.entry(*lane).or_default() += 1);
+        let are_all_busy = counts
+            .iter()
+            .all(|(lane, count)| *count >= BACKLOG_MIN || self.windows.contains_key(lane));
+        counts.into_keys().filter(|_| are_all_busy).collect()
+    }
+
+    /// Returns whether the running call must no longer wait.
+    fn push(&mut self, serial: Serial, lane: Lane) -> bool {
+        self.queue.push_back((serial, lane));
+        let is_urgent = !self.backlogs.is_empty() && self.backlogs.binary_search(&lane).is_err();
+        if is_urgent {
+            self.backlogs.clear();
+        }
+        is_urgent
     }
 
     /// Removes the confirmed envelopes. The next call has as many of a postponed lane as this one could deliver, and then the number grows.
@@ -181,13 +208,15 @@ pub struct Outbox {
     /// The number of partitions when the envelopes were matched.
     partitions: u32,
     destinations: BTreeMap<PartitionId, Destination>,
-    /// The destinations with a running call, also of an earlier round, and the size of their [large](Destination::begin_call) envelopes.
-    calls: BTreeMap<PartitionId, usize>,
+    /// The destinations with a running call, also of an earlier round, and the lanes and sizes of their [large](Destination::begin_call) envelopes.
+    calls: BTreeMap<PartitionId, Vec<(Lane, usize)>>,
     /// The last matched retained message of each topic and its destinations, until it ends. Its successor follows it there even without
     /// a route, because a new subscriber could get it after the current value.
     retained: BTreeMap<(Lane, KeyHash), (Serial, Vec<PartitionId>)>,
     /// The destinations whose last call has failed.
     failing: BTreeSet<PartitionId>,
+    /// The destinations that must not let their running call wait any longer.
+    urgent: Vec<PartitionId>,
     has_progressed: bool,
 }
 
@@ -418,7 +447,7 @@ impl Outbox {
     /// Matches the prepared envelopes, and returns the calls to start. Each must end with [`Self::end_forward`].
     ///
     /// Every call has its own copies, and all shards can call all others at once. So the destinations share `bytes_max`. Large envelopes
-    /// get the same amount again, and wait while it is in use.
+    /// get the same amount again, and wait while it is in use. A lane gets half of that, or one envelope.
     pub fn begin_forwards(
         &mut self,
         routes: &RouteTable,
@@ -431,7 +460,11 @@ impl Outbox {
         }
         self.match_prepared(routes, layout);
         let share = bytes_max / self.destinations.len().max(1);
-        let mut large_bytes: usize = self.calls.values().sum();
+        let (mut large_bytes, mut by_lane) = (0, BTreeMap::<Lane, usize>::new());
+        for (lane, size) in self.calls.values().flatten() {
+            large_bytes += size;
+            *by_lane.entry(*lane).or_default() += size;
+        }
         let healthy = self.destinations.iter().filter(|(id, _)| !self.failing.contains(id));
         let oldest_refused = healthy.filter_map(|(_, destination)| destination.refused).min();
         let forwards = self.destinations.iter_mut().filter_map(|(id, destination)| {
@@ -439,20 +472,33 @@ impl Outbox {
                 return None;
             }
             // A destination that fails would keep the room from the others. It must answer a small or empty call first.
-            let (is_failing, before) = (self.failing.contains(id), large_bytes);
-            let (envelopes, mut held) =
-                destination.begin_call(&self.pending, share, |serial, size| {
+            let (is_failing, mut large) = (self.failing.contains(id), Vec::new());
+            let (envelopes, mut held) = destination.begin_call(
+                &self.pending,
+                share,
+                |&Envelope { serial, lane, .. }, size| {
                     // Only the oldest one can exceed the limit, so later ones never take all its room.
                     let is_oldest = oldest_refused.is_none_or(|oldest| serial <= oldest);
                     let needed = if is_oldest { large_bytes } else { large_bytes + size };
-                    let fits = !is_failing && needed <= bytes_max;
-                    large_bytes += if fits { size } else { 0 };
+                    let own = by_lane.entry(lane).or_default();
+                    let fits = !is_failing
+                        && needed <= bytes_max
+                        && (*own == 0 || *own + size <= bytes_max / 2);
+                    if fits {
+                        (large_bytes, *own) = (large_bytes + size, *own + size);
+                        large.push((lane, size));
+                    }
                     fits
-                });
+                },
+            );
             if envelopes.is_empty() && !is_failing {
                 return None;
             }
-            self.calls.insert(*id, large_bytes - before);
+            self.calls.insert(*id, large);
+            // Groups need no time slice.
+            if !is_failing && envelopes.iter().all(|envelope| envelope.to.is_none()) {
+                destination.backlogs = destination.find_backlogs();
+            }
             held.extend(self.parent_lanes.iter().chain(&self.paused_lanes));
             Some(Forward {
                 source: self.source,
@@ -462,14 +508,21 @@ impl Outbox {
                 splits: layout.count_splits(*id),
                 envelopes,
                 held,
+                may_wait: !destination.backlogs.is_empty(),
             })
         });
         forwards.collect()
     }
 
+    /// Returns the destinations that must [hurry](super::TopicShard::hurry). If one is not told, that only costs time.
+    pub fn take_urgent(&mut self) -> Vec<PartitionId> {
+        std::mem::take(&mut self.urgent)
+    }
+
     /// Matches everything again. The destinations ignore what they already have.
     fn begin_round(&mut self) {
-        self.destinations.clear();
+        let former = std::mem::take(&mut self.destinations).into_iter();
+        self.urgent.extend(former.filter(|(_, it)| !it.backlogs.is_empty()).map(|(id, _)| id));
         self.failing.clear();
         (self.matched_through, self.round) = (Serial::default(), self.round + 1);
     }
@@ -510,10 +563,11 @@ impl Outbox {
             *growth.entry(lane).or_default() += bytes.cast_signed() - pending.bytes.cast_signed();
             (pending.remaining, pending.bytes) = (found.len(), bytes);
             unwanted.extend(found.is_empty().then_some(*serial));
-            let item = (*serial, lane);
-            found
-                .iter()
-                .for_each(|id| self.destinations.entry(*id).or_default().queue.push_back(item));
+            for id in &found {
+                if self.destinations.entry(*id).or_default().push(*serial, lane) {
+                    self.urgent.push(*id);
+                }
+            }
             self.has_progressed = true;
         }
         growth.into_iter().for_each(|(lane, change)| self.count(change, lane));
@@ -528,6 +582,7 @@ impl Outbox {
             return;
         };
         let mut confirmed = std::mem::take(&mut destination.sent);
+        destination.backlogs.clear();
         self.has_progressed = true;
         let Some(postponed) = postponed else {
             self.failing.insert(id);

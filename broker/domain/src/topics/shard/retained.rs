@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use super::allowance::Work;
 use super::session::Session;
 use super::subscriptions::Subscriber;
 use super::turns::Turns;
@@ -85,10 +86,12 @@ impl Session {
     }
 
     pub(super) fn request_retained(&mut self, context: &mut Context) {
-        if self.wants_retained(context)
-            && !context.retained.waiting.contains(&self.serial)
-            && self.passes_throttle(context)
-        {
+        if !self.wants_retained(context) || context.retained.waiting.contains(&self.serial) {
+            return;
+        }
+        if !context.allowances.admit(Work::Requests, self.quota.lane) {
+            self.block(context);
+        } else if self.passes_throttle(context) {
             context.retained.waiting.insert(self.serial);
             context.retained.turns.push(self.quota.lane, self.serial);
         }
@@ -206,11 +209,17 @@ impl TopicShard {
         });
         // They are written again, so they count like published ones.
         messages.iter().for_each(|retained| session.count_rate(&retained.message, context));
+        let before = context.changes.cost;
         for Retained { message, .. } in messages {
             let receiver =
                 Receiver { retain: true, ..subscriber.to_receiver(read.session, &message) };
             self.enqueue(message, vec![receiver]);
         }
+        self.context.allowances.spend(
+            Work::Requests,
+            read.lane,
+            self.context.changes.cost - before,
+        );
         Ok(true)
     }
 }

@@ -167,7 +167,7 @@ impl Session {
         self.wake(context);
     }
 
-    /// Gives it a turn when the outbox or the routes have made progress, or the disk may have room again.
+    /// Gives it a turn when the outbox or the routes have made progress, a time slice begins, or the disk may have room again.
     pub(super) fn block(&mut self, context: &mut Context) {
         if !std::mem::replace(&mut self.is_blocked, true) {
             context.blocked.push(self.serial);

@@ -28,6 +28,11 @@ impl<T> Turns<T> {
         self.queues.is_empty()
     }
 
+    /// Those with items.
+    pub(super) fn lanes(&self) -> impl Iterator<Item = Lane> {
+        self.queues.keys().copied()
+    }
+
     pub(super) fn push(&mut self, lane: Lane, item: T) {
         self.queues.entry(lane).or_default().push_back(item);
     }
@@ -40,18 +45,24 @@ impl<T> Turns<T> {
 
     /// Takes from the same lane until it is empty or its turn has ended.
     pub(super) fn pop(&mut self) -> Option<T> {
+        self.pop_among(|_| true).map(|(_, item)| item)
+    }
+
+    /// Like [`Self::pop`], but skips the lanes that do not meet a condition.
+    pub(super) fn pop_among(&mut self, condition: impl Fn(Lane) -> bool) -> Option<(Lane, T)> {
         let start = if std::mem::take(&mut self.has_turn_ended) {
             Excluded(self.current)
         } else {
             Included(self.current)
         };
-        self.current = *self.queues.range((start, Unbounded)).chain(&self.queues).next()?.0;
+        let lanes = self.queues.range((start, Unbounded)).chain(&self.queues);
+        self.current = lanes.map(|(lane, _)| *lane).find(|lane| condition(*lane))?;
         let queue = self.queues.get_mut(&self.current)?;
         let item = queue.pop_front();
         if queue.is_empty() {
             self.queues.remove(&self.current);
         }
-        item
+        Some((self.current, item?))
     }
 
     /// Counts the work for the last item, which can end the turn.

@@ -27,6 +27,7 @@ pub enum Request {
     /// With the last envelope that is then prepared.
     Retain(Vec<(Serial, Retained)>, Option<Serial>),
     Forward(Forward),
+    Hurry(PartitionId),
     /// With the last envelope of the parent when the first request arrived.
     Flush(PartitionId, Option<Serial>),
     ReadRoutes,
@@ -142,6 +143,10 @@ impl Hub {
             }
             Request::Forward(forward) => {
                 self.leader(forward.destination).accept(caller, forward);
+                return None;
+            }
+            Request::Hurry(destination) => {
+                self.leader(destination).shard.hurry(caller.partition);
                 return None;
             }
             Request::Flush(id, last) => {

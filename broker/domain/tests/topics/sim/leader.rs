@@ -1,6 +1,6 @@
 //! Drives a shard for one term, as `broker/src/leader/topics` does. It has no periodic tick, which would hide a lost wakeup.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use ironhub_domain::partition::PartitionLayout;
 use ironhub_domain::time::RunningMs;
@@ -35,9 +35,9 @@ pub struct Leader {
     pub calls: Vec<(Caller, Call)>,
     /// With the time at which it is durable.
     storing: Option<(u64, Commit)>,
-    forwarders: VecDeque<Forwarder>,
-    /// The answers to the first of `forwarders`, which wait only for routes.
-    stored_forwards: VecDeque<Vec<Serial>>,
+    forwarders: Vec<Forwarder>,
+    /// With their answers. They wait only for routes.
+    stored_forwarders: Vec<(Forwarder, Vec<Serial>)>,
     layout: PartitionLayout,
     table: RouteTable,
     known_changes: usize,
@@ -55,8 +55,8 @@ impl Leader {
             channels: BTreeMap::new(),
             calls: Vec::new(),
             storing: None,
-            forwarders: VecDeque::new(),
-            stored_forwards: VecDeque::new(),
+            forwarders: Vec::new(),
+            stored_forwarders: Vec::new(),
             layout: system.layout.clone(),
             table: RouteTable::default(),
             known_changes: 0,
@@ -75,7 +75,12 @@ impl Leader {
         let next = Self::load(id, std::mem::take(&mut self.disk), system, world);
         let former = std::mem::replace(self, next);
         self.calls = former.calls;
-        former.forwarders.into_iter().for_each(|forwarder| self.reply(forwarder, None));
+        let stored = former.stored_forwarders.into_iter().map(|(forwarder, _)| forwarder);
+        former
+            .forwarders
+            .into_iter()
+            .chain(stored)
+            .for_each(|forwarder| self.reply(forwarder, None));
         if world.has(Defect::RoutesOfOlderTerm) {
             (self.table, self.known_changes) = (former.table, system.changes.len());
         }
@@ -106,7 +111,11 @@ impl Leader {
             self.store(&mut commit, world)?;
             self.shard.outbox().note_stored();
             self.send(commit.outputs, world);
-            self.stored_forwards.extend(commit.forwards);
+            for (source, postponed) in commit.forwards {
+                let oldest =
+                    self.forwarders.extract_if(.., |it| it.caller.partition == source).next();
+                self.stored_forwarders.push((oldest.expect("a call for each forward"), postponed));
+            }
             self.is_woken = true;
         }
         // Like a backup.
@@ -119,6 +128,8 @@ impl Leader {
             self.is_woken |= outbox.round() != round;
         }
         let now = RunningMs(world.now);
+        let has_slice = world.one_in(4);
+        self.is_woken |= has_slice && self.shard.wants_slice();
         if !std::mem::take(&mut self.is_woken) && self.shard.due().is_none_or(|due| due > now) {
             return Ok(());
         }
@@ -129,7 +140,7 @@ impl Leader {
             let lane_cost_max = if world.one_in(2) { 0 } else { usize::MAX };
             let mut commit = self
                 .shard
-                .work(Conditions { lane_cost_max, ..conditions(now.0) })
+                .work(Conditions { lane_cost_max, has_slice, ..conditions(now.0) })
                 .map_err(|error| format!("{error:?}"))?;
             self.start_subscriptions(now, false);
             if commit.rows.is_empty() || world.has(Defect::OutputsBeforeCommit) {
@@ -173,12 +184,16 @@ impl Leader {
         {
             self.request(Request::Forward(forward));
         }
-        while let Some(forwarder) = self.forwarders.pop_front_if(|first| {
-            !self.stored_forwards.is_empty()
-                && first.routes.iter().all(|key| self.shard.routes().is_active(*key))
-        }) {
-            let postponed = self.stored_forwards.pop_front();
-            self.reply(forwarder, postponed);
+        for destination in self.shard.outbox().take_urgent() {
+            self.request(Request::Hurry(destination));
+        }
+        let routes = self.shard.routes();
+        let is_routed =
+            |(it, _): &mut (Forwarder, _)| it.routes.iter().all(|key| routes.is_active(*key));
+        for (forwarder, postponed) in
+            Vec::from_iter(self.stored_forwarders.extract_if(.., is_routed))
+        {
+            self.reply(forwarder, Some(postponed));
         }
     }
 
@@ -215,9 +230,10 @@ impl Leader {
         if forward.splits != self.layout.count_splits(self.id.partition)
             || self.shard.has_forward_from(forward.source)
         {
+            self.shard.hurry(forward.source);
             return self.reply(forwarder, None);
         }
-        self.forwarders.push_back(forwarder);
+        self.forwarders.push(forwarder);
         self.shard.accept(forward);
     }
 

@@ -97,7 +97,7 @@ fn guarantees_hold_under_faults() {
 #[test]
 fn a_new_partition_needs_routes_as_new_as_those_of_its_parent() {
     // About one run in 10,000 has this race, and any change of the simulation moves it.
-    const RACE_SEED: u64 = 18_298;
+    const RACE_SEED: u64 = 25_988;
     let has_race = |seed: &u64| {
         let result = Simulation::run(*seed, Some(Defect::RoutesOlderThanInParent));
         result.is_err_and(|violation| violation.contains("outdated at client"))
