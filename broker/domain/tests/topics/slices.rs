@@ -4,7 +4,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
-use crate::values::{forward, login, message, publish};
+use crate::values::{forward, login, message, publish, subscribe};
 
 const SOURCE: PartitionId = PartitionId::Device(1);
 
@@ -166,4 +166,51 @@ fn the_messages_in_flight_of_many_reconnects_wait_for_a_slice() {
     hub.conditions.has_slice = true;
     hub.wait(1);
     assert_eq!(count(&hub), [3000, 3000]);
+}
+
+#[test]
+fn the_rest_of_a_backlog_leaves_the_allowance_to_other_sources() {
+    let mut hub = start_with_sleepers(200);
+    hub.shard.accept(Forward { may_wait: true, ..forward(SOURCE, 1..=100) });
+    assert!(end_forwards(&mut hub, true).is_empty());
+    hub.shard.accept(forward(PartitionId::Device(2), [1]));
+    assert_eq!(end_forwards(&mut hub, false)[1], 0);
+}
+
+#[test]
+fn the_retained_messages_of_a_busy_account_are_read_once_for_each_slice() {
+    let mut hub = start_with_sleepers(0);
+    hub.connections[0].submit(subscribe("t", Qos::AtMostOnce));
+    hub.wait(3);
+    let before = hub.retained_reads;
+    let client = hub.connect(login("z", "2"));
+    // The first operation asks for a page, and the second uses the allowance.
+    hub.connections[0].submit(subscribe("t", Qos::AtMostOnce));
+    hub.connections[client].submit(publish(message("u", 0, 100_000).into(), 0));
+    hub.wait(1);
+    assert!(hub.retained_reads == before && hub.shard.wants_slice());
+    hub.conditions.has_slice = true;
+    hub.wait(1);
+    assert_eq!(hub.retained_reads, before + 1);
+}
+
+#[test]
+fn clients_under_a_rate_limit_keep_their_places_while_they_wait_for_a_slice() {
+    let mut hub = SingleShard::new();
+    let reader = hub.add_subscriber(login("s", "1"), "t");
+    hub.conditions.settings.messages_per_minute_max = 6;
+    let clients = ["1", "2", "3"].map(|id| hub.connect(login("a", id)));
+    for (client, count) in clients.into_iter().zip([20, 1, 1]) {
+        let send = || publish(message("t", client, 40_000).into(), 0);
+        (0..count).for_each(|_| drop(hub.execute(client, send())));
+    }
+    assert_eq!(hub.receive(reader).len(), 6);
+    // One message passes every 10 seconds, and always between two slices.
+    for _ in 0..3 {
+        hub.conditions.has_slice = false;
+        hub.wait(10);
+        hub.conditions.has_slice = true;
+        while hub.step() {}
+    }
+    assert_eq!(hub.receive(reader), clients);
 }

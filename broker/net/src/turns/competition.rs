@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Clients count as competing for at least this time after their last turns, and for at most twice as long.
+/// Clients count as competing for one to three times this long after their last turns.
 const ACTIVE_TIME: Duration = Duration::from_secs(5);
 
 static NODE: Competition = Competition::new();

@@ -3,8 +3,8 @@
 //! The shards of a thread do expensive work one after the other, each in a [time slice](super::Conditions::has_slice). Between two slices,
 //! each lane has a small *allowance*. So an ordinary client never waits behind the backlogs of all shards.
 //!
-//! Only new work waits. Deliveries and the envelopes of groups do not, because their queues would overflow with the messages of many
-//! small publishers. They count for the publisher instead.
+//! Only new work waits. Deliveries and the envelopes of groups need no allowance, because their queues would overflow with the messages
+//! of many small publishers. They count for the publisher instead. An envelope of a group still follows the earlier ones of its lane.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ const COUNT_MAX: usize = 1024;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Work {
     Connects,
-    /// The operations of clients, and the retained and repeated messages that they cause.
+    /// The operations of clients, and the retained messages that they ask for.
     Requests,
     /// Published messages from the outboxes.
     Intake,

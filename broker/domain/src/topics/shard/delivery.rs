@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::allowance::Work;
 use super::messages::Entry;
 use super::queue::InFlight;
 use super::session::Session;
@@ -102,13 +101,6 @@ impl Session {
             return Ok(());
         }
         let Some(attachment) = &mut self.attachment else { return Ok(()) };
-        if attachment.resend_after.is_some()
-            && !self.queue.in_flight().is_empty()
-            && !context.allowances.admit(Work::Requests, self.quota.lane)
-        {
-            self.block(context);
-            return Ok(());
-        }
         let mut deliveries = attachment
             .resend_after
             .take()
@@ -176,8 +168,7 @@ impl Session {
         after: Serial,
         context: &mut Context,
     ) -> Result<Vec<TopicDelivery>, HubError> {
-        let (mut deliveries, mut forbidden, before) =
-            (Vec::new(), Vec::new(), context.changes.cost);
+        let (mut deliveries, mut forbidden) = (Vec::new(), Vec::new());
         for InFlight { record, entry } in
             self.queue.in_flight().iter().filter(|sent| sent.record.message > after)
         {
@@ -196,7 +187,6 @@ impl Session {
                 deliveries.push(to_delivery(entry, record.packet_id, stage, message));
             }
         }
-        context.allowances.spend(Work::Requests, self.quota.lane, context.changes.cost - before);
         for message in forbidden {
             self.queue
                 .remove(message)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::allowance::{Allowances, Work};
+use super::allowance::Work;
 use super::messages::cost_of;
 use super::{Forward, RECEIVER_COST, TopicShard};
 use crate::HubError;
@@ -42,12 +42,13 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    /// Returns the next envelope that is new and whose lane has reached neither limit, and moves the position behind it.
+    /// Returns the next envelope that is new and whose lane has not reached this cost, and moves the position behind it. A published
+    /// message also needs `has_time`.
     fn next(
         &mut self,
         position: &mut SourcePosition,
         cost_max: usize,
-        allowances: &Allowances,
+        has_time: impl Fn(Lane) -> bool,
     ) -> Option<Envelope> {
         if !std::mem::replace(&mut self.has_begun, true) {
             for lane in &self.held {
@@ -61,7 +62,7 @@ impl Incoming {
                 continue;
             }
             if !self.stopped.contains(&lane)
-                && (to.is_some() || allowances.remains(Work::Intake, lane))
+                && (to.is_some() || has_time(lane))
                 && self.costs.get(&lane).is_none_or(|cost| *cost < cost_max)
             {
                 *reached = serial;
@@ -142,8 +143,10 @@ impl TopicShard {
         // Also without a subscriber: only the commit proves that no other leader has a newer one.
         self.are_counters_changed = true;
         let position = self.counters.positions.entry(incoming.source).or_default();
-        let Some(Envelope { lane, content, to, .. }) =
-            incoming.next(position, cost_max, &self.context.allowances)
+        // The rest of a backlog must leave the allowance to the forwards that cannot wait.
+        let is_late = incoming.may_wait && !self.context.conditions.has_slice;
+        let has_time = |lane| !is_late && self.context.allowances.remains(Work::Intake, lane);
+        let Some(Envelope { lane, content, to, .. }) = incoming.next(position, cost_max, has_time)
         else {
             self.end_forward(cost_max);
             return Ok(true);

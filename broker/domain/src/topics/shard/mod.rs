@@ -231,6 +231,7 @@ impl TopicShard {
         !self.deferred.is_empty()
             || !self.connects.is_empty()
             || self.context.allowances.wants_slice()
+            || self.context.retained.wants_slice(&self.context.allowances)
             || self.next_compaction().is_some_and(|due| due <= self.context.conditions.now)
     }
 
@@ -240,6 +241,7 @@ impl TopicShard {
         self.wake_sessions(conditions);
         if has_slice {
             self.context.allowances.begin_slice();
+            self.context.retained.has_slice = true;
             self.resume_forwards();
         }
         self.evict();

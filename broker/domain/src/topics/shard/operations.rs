@@ -95,6 +95,7 @@ impl Session {
         }
         let is_publish = matches!(next, Operation::Publish { .. });
         let is_subscribe = matches!(next, Operation::Subscribe(_));
+        let is_request = !matches!(next, Operation::Receive(_) | Operation::Close(_));
         let (published, until) = attachment.published;
         let is_turn_over = context.changes.cost >= cost_max;
         // The subscription would get the earlier messages of its own client.
@@ -106,10 +107,10 @@ impl Session {
         } else if is_early {
             self.block(context);
             self.wake_at(until, context);
-        } else if is_publish && !context.has_outbox_room(&self.quota)
-            || (is_publish || is_subscribe)
-                && !context.allowances.admit(Work::Requests, self.quota.lane)
-        {
+        } else if is_publish && !context.has_outbox_room(&self.quota) {
+            self.block(context);
+        } else if is_request && !context.allowances.admit(Work::Requests, self.quota.lane) {
+            self.throttle.keep_place();
             self.block(context);
         } else if (is_publish || is_subscribe) && !self.passes_throttle(context) {
             self.report(Event::MessageDelayed, Cause::RateLimited, "free topics", context);

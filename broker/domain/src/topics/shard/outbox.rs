@@ -467,6 +467,8 @@ impl Outbox {
         }
         let healthy = self.destinations.iter().filter(|(id, _)| !self.failing.contains(id));
         let oldest_refused = healthy.filter_map(|(_, destination)| destination.refused).min();
+        let oldest_lane =
+            oldest_refused.and_then(|serial| Some(self.pending.get(&serial)?.envelope.lane));
         let forwards = self.destinations.iter_mut().filter_map(|(id, destination)| {
             if self.calls.contains_key(id) {
                 return None;
@@ -481,9 +483,10 @@ impl Outbox {
                     let is_oldest = oldest_refused.is_none_or(|oldest| serial <= oldest);
                     let needed = if is_oldest { large_bytes } else { large_bytes + size };
                     let own = by_lane.entry(lane).or_default();
-                    let fits = !is_failing
-                        && needed <= bytes_max
-                        && (*own == 0 || *own + size <= bytes_max / 2);
+                    let is_next_of_lane = is_oldest || oldest_lane != Some(lane);
+                    let has_own_room =
+                        is_next_of_lane && (*own == 0 || *own + size <= bytes_max / 2);
+                    let fits = !is_failing && needed <= bytes_max && has_own_room;
                     if fits {
                         (large_bytes, *own) = (large_bytes + size, *own + size);
                         large.push((lane, size));
@@ -495,7 +498,7 @@ impl Outbox {
                 return None;
             }
             self.calls.insert(*id, large);
-            // Groups need no time slice.
+            // The envelopes of groups use no allowance.
             if !is_failing && envelopes.iter().all(|envelope| envelope.to.is_none()) {
                 destination.backlogs = destination.find_backlogs();
             }

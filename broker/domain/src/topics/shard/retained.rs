@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::allowance::Work;
+use super::allowance::{Allowances, Work};
 use super::session::Session;
 use super::subscriptions::Subscriber;
 use super::turns::Turns;
@@ -38,6 +38,8 @@ pub(super) struct RetainedReads {
     pages: VecDeque<RetainedPage>,
     /// An envelope has filled the journal. The next room is for a page, which would otherwise wait for the end of a flood.
     pub(super) have_next_turn: bool,
+    /// A time slice has begun since the last read, so the next one is also for busy lanes.
+    pub(super) has_slice: bool,
     /// The subscriptions whose last page was in doubt.
     pub(super) rereading: BTreeSet<Serial>,
     /// For the sessions of the running reads: the hashes of topic and payload of the retained messages that they have got live since.
@@ -64,8 +66,13 @@ impl RetainedReads {
         }
     }
 
-    fn take_turn(&mut self) -> Option<Serial> {
-        let session = self.turns.pop()?;
+    pub(super) fn wants_slice(&self, allowances: &Allowances) -> bool {
+        !self.has_slice && self.turns.lanes().any(|lane| !allowances.remains(Work::Requests, lane))
+    }
+
+    fn take_turn(&mut self, allowances: &Allowances) -> Option<Serial> {
+        let may_read = |lane| self.has_slice || allowances.remains(Work::Requests, lane);
+        let (_, session) = self.turns.pop_among(may_read)?;
         self.turns.end_turn();
         self.waiting.take(&session)
     }
@@ -86,12 +93,10 @@ impl Session {
     }
 
     pub(super) fn request_retained(&mut self, context: &mut Context) {
-        if !self.wants_retained(context) || context.retained.waiting.contains(&self.serial) {
-            return;
-        }
-        if !context.allowances.admit(Work::Requests, self.quota.lane) {
-            self.block(context);
-        } else if self.passes_throttle(context) {
+        if self.wants_retained(context)
+            && !context.retained.waiting.contains(&self.serial)
+            && self.passes_throttle(context)
+        {
             context.retained.waiting.insert(self.serial);
             context.retained.turns.push(self.quota.lane, self.serial);
         }
@@ -111,7 +116,7 @@ impl TopicShard {
             PAGE_MESSAGES_MAX.min(context.conditions.settings.online_messages_max.div_ceil(4)),
         );
         while queries.len() < QUERIES_MAX
-            && let Some(serial) = context.retained.take_turn()
+            && let Some(serial) = context.retained.take_turn(&context.allowances)
         {
             let Some(session) = self.sessions.get_mut(&serial) else { continue };
             if !session.wants_retained(context) {
@@ -144,6 +149,7 @@ impl TopicShard {
             }
             context.retained.live.entry(serial).or_default();
         }
+        context.retained.has_slice = false;
         (!queries.is_empty()).then_some(queries)
     }
 

@@ -19,6 +19,13 @@ pub(super) struct Throttle {
     was_refused: bool,
 }
 
+impl Throttle {
+    /// For a turn in which the session waits for something else before it can ask.
+    pub(super) fn keep_place(&mut self) {
+        self.was_refused = true;
+    }
+}
+
 impl Session {
     /// Whether the session may do something that counts for the rate. Otherwise it gets a turn when that may have changed.
     pub(super) fn passes_throttle(&mut self, context: &mut Context) -> bool {
