@@ -214,3 +214,15 @@ fn clients_under_a_rate_limit_keep_their_places_while_they_wait_for_a_slice() {
     }
     assert_eq!(hub.receive(reader), clients);
 }
+
+#[test]
+fn an_expensive_message_between_slices_uses_the_allowances_of_several() {
+    let mut hub = start_with_sleepers(1000);
+    hub.shard.accept(forward(SOURCE, [1]));
+    assert_eq!(end_forwards(&mut hub, false), [0]);
+    for postponed in [1, 0] {
+        assert!(hub.shard.wants_slice() && end_forwards(&mut hub, true).is_empty());
+        hub.shard.accept(forward(SOURCE, [2]));
+        assert_eq!(end_forwards(&mut hub, false), [postponed]);
+    }
+}

@@ -48,7 +48,7 @@ pub(super) struct Slices {
 }
 
 impl Slices {
-    /// Whether the next commit has a slice, because one was granted or the thread is free. Its time must be [noted](note_work).
+    /// Whether the next commit has a slice, because one was granted or the thread is free.
     pub(super) fn take(&mut self) -> bool {
         self.grant.take().is_some() || PERMIT.with(|permit| permit.available_permits() > 0)
     }
@@ -75,7 +75,11 @@ impl Slices {
     }
 }
 
-pub(super) fn note_work(time: Duration) {
+/// Counts the time of a commit. A long one without a slice usually continues the work of a slice, such as its deliveries.
+pub(super) fn note_work(time: Duration, has_slice: bool) {
+    if !has_slice && time < WORK_TIME {
+        return;
+    }
     WORKED.set(WORKED.get() + time);
     if WORKED.get() >= WORK_TIME
         && let Ok(permit) = PERMIT.with(Arc::clone).try_acquire_owned()
@@ -108,9 +112,9 @@ mod tests {
     fn after_a_long_slice_the_shards_get_theirs_one_at_a_time_and_in_order() {
         actix_rt::System::new().block_on(async {
             let mut shards: [Slices; 3] = Default::default();
-            note_work(WORK_TIME / 2);
+            note_work(WORK_TIME / 2, true);
             assert!(shards[0].take(), "short slices need no rest");
-            note_work(WORK_TIME / 2);
+            note_work(WORK_TIME / 2, true);
             for shard in &mut shards {
                 shard.ask();
                 assert!(shard.granted().now_or_never().is_none());
@@ -118,7 +122,7 @@ mod tests {
             for next in 0..shards.len() {
                 shards[next].granted().await;
                 assert!(shards.iter_mut().map(Slices::take).eq((0..3).map(|at| at == next)));
-                note_work(WORK_TIME);
+                note_work(WORK_TIME, true);
             }
         });
     }

@@ -42,6 +42,8 @@ const TICK: Duration = Duration::from_secs(1);
 const NEW_INPUTS_MAX: usize = 1024;
 /// About 6,500 receivers, which take a few milliseconds.
 const LANE_COST_MAX: usize = 512 << 10;
+/// The time that a frontend needs for an output, mostly to write to its socket.
+const OUTPUT_TIME: Duration = Duration::from_micros(10);
 /// Enough for the largest messages, also on a small node with many partitions. With more, 32 shards would not fit into 1 GiB.
 const MEMORY_MIN: usize = 16 << 20;
 
@@ -224,8 +226,11 @@ impl ShardTask {
         let has_slice = self.slices.take() || !is_shared;
         let began = Instant::now();
         let commit = self.shard.work(Conditions { has_slice, ..conditions })?;
-        if has_slice && is_shared {
-            slices::note_work(began.elapsed());
+        if is_shared {
+            slices::note_work(
+                began.elapsed() + OUTPUT_TIME * commit.outputs.len() as u32,
+                has_slice,
+            );
         }
         // While it stores the commit of a slice, the shard could not use the next one.
         if self.shard.wants_slice() && (!has_slice || commit.rows.is_empty()) {

@@ -36,7 +36,12 @@ pub(super) struct Allowances {
 impl Allowances {
     /// Nothing is limited until [`Self::end_slice`].
     pub(super) fn begin_slice(&mut self) {
-        *self = Self { has_slice: true, ..Self::default() };
+        // One message can cost many allowances. Its lane must not get the next one with every slice.
+        self.spent.retain(|(work, _), spent| {
+            *spent = spent.saturating_sub(ALLOWANCE);
+            *work == Work::Intake && *spent > 0
+        });
+        (self.has_slice, self.wants_slice) = (true, false);
     }
 
     pub(super) fn end_slice(&mut self) {

@@ -48,7 +48,7 @@ impl Incoming {
         &mut self,
         position: &mut SourcePosition,
         cost_max: usize,
-        has_time: impl Fn(Lane) -> bool,
+        mut has_time: impl FnMut(Lane) -> bool,
     ) -> Option<Envelope> {
         if !std::mem::replace(&mut self.has_begun, true) {
             for lane in &self.held {
@@ -145,7 +145,7 @@ impl TopicShard {
         let position = self.counters.positions.entry(incoming.source).or_default();
         // The rest of a backlog must leave the allowance to the forwards that cannot wait.
         let is_late = incoming.may_wait && !self.context.conditions.has_slice;
-        let has_time = |lane| !is_late && self.context.allowances.remains(Work::Intake, lane);
+        let has_time = |lane| !is_late && self.context.allowances.admit(Work::Intake, lane);
         let Some(Envelope { lane, content, to, .. }) = incoming.next(position, cost_max, has_time)
         else {
             self.end_forward(cost_max);
