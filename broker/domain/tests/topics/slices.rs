@@ -9,7 +9,7 @@ use crate::values::{forward, login, message, publish, subscribe};
 const SOURCE: PartitionId = PartitionId::Device(1);
 
 fn count_queued(hub: &SingleShard) -> usize {
-    hub.shard.figures().queued_messages as usize
+    hub.shard.figures().queued_messages
 }
 
 /// Returns a hub without slices, in which the topic `t` has this number of offline sessions.
@@ -25,7 +25,8 @@ fn start_with_sleepers(count: usize) -> SingleShard {
 
 /// Returns the numbers of postponed envelopes of the forwards that end in the next commit.
 fn end_forwards(hub: &mut SingleShard, has_slice: bool) -> Vec<usize> {
-    let commit = hub.shard.work(Conditions { has_slice, ..hub.conditions.clone() }).unwrap();
+    let conditions = Conditions { has_slice, ..hub.conditions.clone() };
+    let commit = hub.shard.work(conditions).expect("all bodies are stored");
     commit.forwards.iter().map(|(_, postponed)| postponed.len()).collect()
 }
 
