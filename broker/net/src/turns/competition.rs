@@ -1,4 +1,4 @@
-//! Tells whether a busy client has this node to itself. It may then use all of it.
+//! Detects whether several clients are active on this node. A single busy one may use all of its time.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
