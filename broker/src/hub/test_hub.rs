@@ -214,6 +214,11 @@ impl TestHub {
         Partition::new(self.node.partition(PartitionId::System.group()))
     }
 
+    /// Whether the engine of a single node has had a tick within the time of a lease.
+    pub fn engine_is_ticking(&self) -> bool {
+        self.node.partition(PartitionId::System.group()).is_leading()
+    }
+
     /// Stops the node without notice to its sessions, like a power failure.
     pub fn stop(self) {
         self.node.stop();

@@ -86,9 +86,9 @@ impl Partition {
     /// Whether this node leads the partition and has applied all changes that earlier leaders acknowledged.
     ///
     /// After a pause of the process this is `false` before anything else notices the pause, so it protects work that no
-    /// command does, such as a call of a webhook.
+    /// command does, such as a call of a webhook. The only replica still leads after a pause, because nobody can take over.
     pub fn is_led(&self) -> bool {
-        self.handle.is_leading() && self.has_lead()
+        self.has_lead() && (self.handle.is_leading() || !self.has_peers())
     }
 
     /// Like [`Partition::is_led`], but reads no clock, and notices a pause of the process later.

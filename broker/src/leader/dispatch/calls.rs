@@ -294,10 +294,7 @@ impl Leader {
         let is_fenced = terms.system != 0 && terms.system < self.newest_system_term()
             || terms.leader < state.layout().first_term(id);
         let has_facts = !needs_facts || self.facts().condition.lease.is_valid();
-        // Without other nodes, nobody can have taken over during a pause.
-        let is_led =
-            if state.links.has_others() { partition.is_led() } else { partition.has_lead() };
-        if !is_announced || !is_led || is_fenced || !has_facts {
+        if !is_announced || !partition.is_led() || is_fenced || !has_facts {
             return None;
         }
         let leader = if id == PartitionId::System {

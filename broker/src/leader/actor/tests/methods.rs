@@ -1,7 +1,9 @@
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use ironhub_cluster::storage::Area;
 use ironhub_domain::HubError;
 use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
@@ -57,6 +59,44 @@ fn each_response_reaches_its_caller() {
         for (n, result) in results {
             assert_eq!(result, Ok(answer(n)));
         }
+    });
+}
+
+#[test]
+fn a_single_node_still_leads_while_its_engine_hangs() {
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
+        // A scan locks the store of the tests against writes, so the engine hangs at its next entry.
+        let (locked, is_locked) = std::sync::mpsc::channel();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let store = hub.store.clone();
+        let scan = std::thread::spawn(move || {
+            store.scan(Area::Records, &[], &[0xff], &mut |_, _| {
+                locked.send(()).unwrap();
+                let _ = released.recv();
+                ControlFlow::Break(())
+            })
+        });
+        is_locked.recv().unwrap();
+
+        let during_the_hang = async {
+            while hub.engine_is_ticking() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            assert!(hub.leader.leads_system());
+            let invoke = async {
+                assert_eq!(
+                    hub.leader.invoke_method(device(), call("m", 0, 30)).await,
+                    Ok(answer(200))
+                );
+            };
+            let respond =
+                async { client.session.answer_method(client.method().await.id, answer(200)) };
+            tokio::join!(invoke, respond);
+            drop(release);
+        };
+        tokio::join!(hub.create("another"), during_the_hang);
+        scan.join().unwrap().unwrap();
     });
 }
 
