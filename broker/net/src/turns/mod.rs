@@ -39,8 +39,9 @@ thread_local! {
 struct Turns {
     /// When the current turn began.
     began: Cell<Option<Instant>>,
-    /// Microseconds that each group has used in this round.
-    used: Box<[Cell<u32>]>,
+    /// The number of this round.
+    round: Cell<u32>,
+    used: Box<[Cell<Usage>]>,
     /// Connections that wait for the next round.
     waiting: RefCell<Vec<Waker>>,
     /// The number of those that waited for this one.
@@ -50,11 +51,19 @@ struct Turns {
     strangers: RefCell<Strangers>,
 }
 
+/// The time that a group has used. It names its round, so that a new round need not clear all places.
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    round: u32,
+    micros: u32,
+}
+
 impl Default for Turns {
     fn default() -> Self {
-        let used = vec![Cell::new(0); PLACES].into_boxed_slice();
+        let used = vec![Cell::default(); PLACES].into_boxed_slice();
         Self {
             began: Cell::new(None),
+            round: Cell::new(0),
             used,
             waiting: RefCell::default(),
             woken: Cell::new(0),
@@ -88,9 +97,7 @@ impl Turns {
     }
 
     fn begin_round(&self) {
-        for used in &self.used {
-            used.set(0);
-        }
+        self.round.set(self.round.get().wrapping_add(1));
         self.strangers.borrow_mut().begin_round();
         let waiting = self.waiting.take();
         self.woken.set(waiting.len() as u32);
@@ -162,10 +169,12 @@ pub(crate) fn poll<T>(
 ) -> Poll<T> {
     TURNS.with(|turns| {
         turns.received.set(0);
-        let used = &turns.used[group.hash as usize % PLACES];
+        let place = &turns.used[group.hash as usize % PLACES];
+        let round = turns.round.get();
+        let used = if place.get().round == round { place.get().micros } else { 0 };
         let limit = turns.find_share(group.kind);
         let is_stranger = group.kind == Kind::Stranger;
-        if used.get() >= limit || is_stranger && !turns.strangers.borrow().has_time(group.hash) {
+        if used >= limit || is_stranger && !turns.strangers.borrow().has_time(group.hash) {
             turns.wait(context.waker());
             return Poll::Pending;
         }
@@ -174,7 +183,7 @@ pub(crate) fn poll<T>(
         let result = work(context);
         turns.began.set(None);
         let micros = u32::try_from(began.elapsed().as_micros()).unwrap_or(u32::MAX);
-        used.set(used.get().saturating_add(micros));
+        place.set(Usage { round, micros: used.saturating_add(micros) });
         if is_stranger {
             turns.strangers.borrow_mut().charge(group.hash, micros, began);
         }
