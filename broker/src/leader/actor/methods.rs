@@ -221,7 +221,7 @@ impl Calls {
     }
 }
 
-/// A node that was paused must not send calls whose callers have given up or asked the next leader.
+/// A node that was paused must not send calls whose callers may have asked the next leader.
 fn check_lead(identities: &Identities) -> Result<(), HubError> {
     let partition = identities.context().partition();
     if !partition.is_led() {
