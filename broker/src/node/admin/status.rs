@@ -185,7 +185,7 @@ fn is_changing(lead: &LeadReport, reports: &BTreeMap<NodeId, Report>) -> bool {
     lead.is_changing && lead.behind.iter().any(|node| reports.contains_key(node))
 }
 
-/// Enters the present leaders. A new leader of the system partition has to start its work first.
+/// Enters the present leaders and terms. A new leader of the system partition has to start its work first.
 pub(crate) fn update_leaders(
     cluster: &mut ClusterStatus,
     partitions: &[(PartitionId, GroupStatus)],
@@ -197,12 +197,12 @@ pub(crate) fn update_leaders(
             && has_vote(status)
             && status.replica.is_some_and(|replica| known.wanted.contains(&replica.node()))
             || known.term < status.leadership.term;
-        if known.name == *partition && known.leader != leader && is_newer {
-            known.leader = leader;
-            known.term = status.leadership.term;
-            if *partition == PartitionId::System {
+        if known.name == *partition && is_newer {
+            if *partition == PartitionId::System && known.leader != leader {
                 cluster.hub = Readiness::Starting;
             }
+            known.leader = leader;
+            known.term = known.term.max(status.leadership.term);
         }
     }
     for node in &mut cluster.nodes {
@@ -324,6 +324,22 @@ mod tests {
             let partitions: Vec<_> = PartitionId::all(2).zip(partitions).collect();
             let reasons = not_ready(&partitions, false, true, false, false);
             assert_eq!(reasons.is_empty(), is_ready, "{partitions:?}: {reasons:?}");
+        }
+    }
+
+    #[test]
+    fn the_status_has_the_leader_of_the_newest_term() {
+        let name = PartitionId::Device(0);
+        let cached =
+            PartitionStatus { name, leader: Some(NodeId(3)), term: 8, ..Default::default() };
+        for ((leader, term), expected) in [((2, 9), (2, 9)), ((3, 10), (3, 10)), ((2, 7), (3, 8))] {
+            let mut cluster =
+                ClusterStatus { partitions: vec![cached.clone()], ..Default::default() };
+            let mut own = led_by(Some(leader));
+            own.leadership.term = term;
+            update_leaders(&mut cluster, &[(name, own)]);
+            let shown = &cluster.partitions[0];
+            assert_eq!((shown.leader.unwrap().0, shown.term), expected);
         }
     }
 
