@@ -65,6 +65,8 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) is_gathering: bool,
     /// The slot at which the last log write was full.
     pub(super) first_unwritten: Option<usize>,
+    /// The slot whose turn to read the log for followers comes next, after a poll that used up the budget.
+    pub(super) first_unread: Option<usize>,
     /// The slot whose turn to apply entries comes next, after a poll that was full.
     pub(super) first_unapplied: Option<usize>,
     pub(super) next_token: u64,
@@ -116,6 +118,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             holds_writes: false,
             is_gathering: false,
             first_unwritten: None,
+            first_unread: None,
             first_unapplied: None,
             next_token: 1,
             removals: Vec::new(),

@@ -78,6 +78,9 @@ pub const APPENDS_INFLIGHT_MAX: usize = 16;
 pub const MESSAGE_BYTES_MAX: usize = COMMAND_BYTES_MAX + ENTRY_BYTES_FULL + (1 << 20);
 /// Bytes that one poll of the engine reads from the log on disk for lagging followers.
 pub const LOG_READ_BYTES_MAX: u64 = 4 << 20;
+/// Bytes that a smaller entry counts towards [`LOG_READ_BYTES_MAX`]. Entries of other groups lie between those of one, so each
+/// can need a read of its own. The 128 reads of a poll take about a tick on a disk with 3,000 IOPS, far less than a lease.
+pub const LOG_READ_BYTES_MIN: u64 = 32 << 10;
 /// Bytes of a leader's entries that are not applied yet. More commands wait in the queue.
 pub const UNAPPLIED_BYTES_MAX: usize = 64 << 20;
 /// Groups are added to a log write until its entries have this size. The remaining groups go into the next write. A

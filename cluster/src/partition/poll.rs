@@ -36,12 +36,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             has_room: self.shared.state.has_room(),
             retry_stalled: std::mem::take(&mut self.retry_stalled),
         };
-        self.shared.read_budget.store(LOG_READ_BYTES_MAX, Ordering::Relaxed);
-        for &slot in &dirty {
-            self.slots[slot].is_dirty = false;
-            self.slots[slot].has_new_status = true;
-            self.with(slot, |group, out| group.process_inputs(context, out));
-        }
+        self.process_inputs(&mut dirty, context);
         if context.may_write && !self.is_gathering {
             // Groups take turns. Otherwise the first ones would fill every write of an overloaded node.
             if let Some(first) = self.first_unwritten.take() {
@@ -64,6 +59,22 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         match self.fatal.take() {
             Some(error) => Err(error),
             None => Ok(std::mem::take(&mut self.out)),
+        }
+    }
+
+    /// Processes the inputs of the groups. Those that read the log for a follower take turns.
+    fn process_inputs(&mut self, dirty: &mut [usize], context: PollContext) {
+        self.shared.read_budget.store(LOG_READ_BYTES_MAX, Ordering::Relaxed);
+        if let Some(first) = self.first_unread.take() {
+            dirty.sort_unstable_by_key(|&slot| (slot < first, slot));
+        }
+        for &mut slot in dirty {
+            self.slots[slot].is_dirty = false;
+            self.slots[slot].has_new_status = true;
+            self.with(slot, |group, out| group.process_inputs(context, out));
+            if self.shared.read_budget.load(Ordering::Relaxed) == 0 {
+                self.first_unread.get_or_insert(slot + 1);
+            }
         }
     }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
+use super::limits::LOG_READ_BYTES_MIN;
 use crate::log::{EntryKind, HardState, LogEntry, LogError, LogStart, LogStore};
 use crate::machine::GroupId;
 
@@ -234,19 +235,20 @@ impl Storage for TailStorage {
             return Ok(wanted.map(without_data).collect());
         }
         let reads_disk = is_for_follower && low < self.tail_first();
-        if reads_disk && self.budget.load(Ordering::Relaxed) == 0 {
+        let budget = self.budget.load(Ordering::Relaxed);
+        if reads_disk && budget == 0 {
             let mut postponed = self.postponed.borrow_mut();
             if postponed.len() < POSTPONED_MAX {
                 postponed.push(context);
             }
             return Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable));
         }
-        match self.read(low, high, bytes_max) {
+        let affordable = if reads_disk { low + budget.div_ceil(LOG_READ_BYTES_MIN) } else { high };
+        match self.read(low, high.min(affordable), bytes_max) {
             Ok(entries) => {
                 if reads_disk {
-                    let read: u64 = entries.iter().map(entry_bytes).sum();
-                    let left = self.budget.load(Ordering::Relaxed).saturating_sub(read);
-                    self.budget.store(left, Ordering::Relaxed);
+                    let costs = entries.iter().map(|one| entry_bytes(one).max(LOG_READ_BYTES_MIN));
+                    self.budget.store(budget.saturating_sub(costs.sum()), Ordering::Relaxed);
                 }
                 Ok(entries.into_iter().map(to_raft).collect())
             }
@@ -324,4 +326,38 @@ pub(crate) fn from_raft(entry: Entry) -> LogEntry {
         EntryType::EntryConfChangeV2 => EntryKind::ConfChangeV2,
     };
     LogEntry { index: entry.index, term: entry.term, kind, data: entry.data.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{GroupWrite, LogOptions, LogWrite, SegmentLog};
+    use crate::partition::limits::{APPEND_BYTES_MAX, LOG_READ_BYTES_MAX};
+    use crate::testing::SimDisk;
+
+    /// Returns how many entries of this size one poll reads from the disk for a follower.
+    fn count_read_entries(bytes: usize, stored: u64) -> u64 {
+        let (group, data) = (GroupId(1), bytes::Bytes::from(vec![7; bytes]));
+        let entry =
+            |index| LogEntry { index, term: 1, kind: EntryKind::Normal, data: data.clone() };
+        let write = GroupWrite { entries: (1..=stored).map(entry).collect(), ..Default::default() };
+        let log = SegmentLog::open(Arc::new(SimDisk::new(1)), LogOptions::default()).unwrap();
+        log.write(&LogWrite { groups: vec![(group, write)] }).unwrap();
+        let budget = Arc::new(AtomicU64::new(LOG_READ_BYTES_MAX));
+        let (state, members, start) = Default::default();
+        let storage = TailStorage::new(group, Arc::new(log), budget, state, members, start, stored);
+        let mut read = 0;
+        while read < stored && !storage.has_postponed() {
+            let context = GetEntriesContext::empty(true);
+            let entries = storage.entries(read + 1, stored + 1, APPEND_BYTES_MAX, context);
+            read += entries.map_or(0, |entries| entries.len() as u64);
+        }
+        read
+    }
+
+    #[test]
+    fn a_poll_reads_few_bytes_and_few_entries_for_followers() {
+        assert_eq!(count_read_entries(300, 20_000), 128);
+        assert_eq!(count_read_entries(1 << 20, 10), 4);
+    }
 }
