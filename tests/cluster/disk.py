@@ -60,6 +60,12 @@ class Disk:
         finally:
             os.close(file)
 
+    def drop_cache(self, files):
+        """Makes the next reads of these files go to the disk, as on a node without spare memory."""
+        for name in (*files, self.image):
+            with open(name, "rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
     def cut_power(self):
         """Loses all data that was not synced. The processes that use the disk must be stopped, and end before
         `remount`."""

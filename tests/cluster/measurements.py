@@ -6,12 +6,11 @@ import os
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 from pathlib import Path
 
 from cluster import Cluster
-from measure_load import find_loadtest
+from measure_load import Load, find_loadtest, register
 from waiting import until
 
 
@@ -91,7 +90,7 @@ def behind(cluster):
 
 def absence(options):
     disk = int((2.5 * options.stored + 4) * 1e9)
-    with directory() as place, Cluster(place, disk_bytes=disk) as cluster:
+    with directory() as place, Cluster(place, "--hub-partitions", str(options.partitions), disk_bytes=disk) as cluster:
         away = cluster.follower()
         others = [machine for machine in cluster.machines if machine is not away]
         if options.stored:
@@ -99,15 +98,14 @@ def absence(options):
             size = 32 << 10
             count = int(options.stored * 1e9 / size)
             loadtest(cluster, others, "--messages", count, "--duration", 3600, size=size, window=1)
+        devices = register(cluster, [f"sender-{number}" for number in range(200)])
+        clients = [(device, others[turn % 2].address) for turn, device in enumerate(devices)]
         before = {machine.number: memory(machine) for machine in cluster.machines}
         largest = dict(before)
         assert away.terminate() == 0, away.tail()
         show(f"node {away.number} is away for {options.minutes} minutes")
-        duration = int(options.minutes * 60 + options.limit)
-        load = threading.Thread(
-            target=loadtest, daemon=True, args=(cluster, others, "--rate", options.rate, "--duration", duration)
-        )
-        load.start()
+        duration = int(options.minutes * 60 + options.limit * 3)
+        load = Load(cluster, clients, "--tls", "--reconnect", "--rate", options.rate, seconds=duration)
 
         def watch():
             for machine in cluster.machines:
@@ -118,6 +116,8 @@ def absence(options):
         end = time.monotonic() + options.minutes * 60
         while time.monotonic() < end:
             watch()
+        for machine in others:
+            machine.disk.drop_cache((machine.data / "log").glob("*.log"))
         away.start(wait=False)
         start = time.monotonic()
         until(
@@ -127,6 +127,7 @@ def absence(options):
         )
         seconds = time.monotonic() - start
         show(f"node {away.number} has caught up after {seconds:.0f} s")
+        sent = load.stop()
         # Reads all events on each node.
         equal = cluster.verify(check=False, limit=1200)
         assert equal.returncode == 0, f"{equal.stderr}{cluster.tail()}"
@@ -136,5 +137,6 @@ def absence(options):
             "rate": options.rate,
             "caught_up_after": round(seconds, 1),
             "memory_growth": growth,
-            "passed": seconds <= options.limit and growth < 512 << 20,
+            **sent,
+            "passed": seconds <= options.limit and growth < 512 << 20 and not sent["errors"],
         }
