@@ -14,6 +14,9 @@ from load_storage import StorageLoad
 EVENTS_PER_CHECKPOINT = 25
 # The SDK continues after most faults without its checkpoints, so the processors also restart.
 LIFE_SECONDS = (30, 90)
+# The SDK serves its partitions in turns, waits this long at each idle one, and needs ten turns to open another. With its default of
+# 0.2 s, that takes 27 s beside 15 idle partitions, so that a processor can end before it has opened those of a doubling.
+SOCKET_TIMEOUT_SECONDS = 0.02
 
 
 class Store(BlobCheckpointStore):
@@ -75,6 +78,7 @@ class Processor:
             connection_verify=self.load.ca,
             checkpoint_store=self.store,
             transport_type=TransportType.Amqp,
+            socket_timeout=SOCKET_TIMEOUT_SECONDS,
             load_balancing_interval=3,
             partition_ownership_expiration_interval=15,
         )
