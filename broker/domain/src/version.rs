@@ -30,6 +30,9 @@ impl ClusterVersion {
     /// Adds the features for fleets: stored positions of consumers, troubles, rate limits, staged rollouts and the list of changes.
     pub const V0_2: Self = Self::new(0, 2);
 
+    /// Keeps events for their readers, gives each endpoint dead letters, and stores losses until the operator dismisses them.
+    pub const V0_3: Self = Self::new(0, 3);
+
     /// For constants, such as the version that introduces a feature.
     pub const fn new(major: u16, minor: u16) -> Self {
         Self(major * MINORS + minor)

@@ -2,8 +2,8 @@ apiVersion: v2
 name: ironhub
 description: An IoT hub that speaks the protocols of Azure IoT Hub
 type: application
-version: 0.2.0-dev
-appVersion: "0.2.0-dev"
+version: 0.3.0-dev
+appVersion: "0.3.0-dev"
 kubeVersion: ">=1.32.0-0"
 home: https://github.com/ironhub/ironhub
 sources:
