@@ -75,6 +75,7 @@ nav:
       - operations/backup.md
       - operations/keys.md
       - operations/changes.md
+      - operations/losses.md
       - operations/sizing.md
       - operations/loadtest.md
       - Runbooks:
@@ -91,6 +92,7 @@ nav:
           - operations/runbooks/down.md
           - operations/runbooks/endpoint-failing.md
           - operations/runbooks/endpoint-paused.md
+          - operations/runbooks/events-lost.md
           - operations/runbooks/files-damaged.md
           - operations/runbooks/files-lost.md
           - operations/runbooks/files-missing.md
@@ -117,6 +119,7 @@ nav:
           - operations/runbooks/restarts.md
           - operations/runbooks/rollout-halted.md
           - operations/runbooks/telemetry-refused.md
+          - operations/runbooks/writes-lost.md
           - operations/runbooks/writes-refused.md
   - Reference:
       - reference/cli.md

@@ -41,6 +41,7 @@ mod json_argument;
 pub mod kafka_group;
 pub mod key;
 pub mod log_level;
+pub mod loss;
 pub mod manual;
 pub mod message;
 pub mod method;
@@ -147,6 +148,9 @@ pub enum Command {
     /// Show and renew the keys of the hub
     #[command(subcommand)]
     Key(key::KeyCommand),
+    /// Show and dismiss losses of data
+    #[command(subcommand)]
+    Loss(loss::LossCommand),
     /// Show who changed what
     Changes(changes::ChangesArgs),
     /// Manage consumer groups, and show their lag
@@ -234,6 +238,7 @@ pub fn run(command: Command, recover: cluster::recover::RecoverNode) -> ExitCode
     match command {
         Command::Console(args) => finish(run_client(console::run(&args))),
         Command::Status(args) => finish(run_client(status::run(&args))),
+        Command::Loss(command) => finish(run_client(loss::run(&command))),
         Command::Message(command) => finish(run_client(message::run(&command))),
         Command::Device(command) => finish(run_client(device::run(&command))),
         Command::Module(command) => finish(run_client(module::run(&command))),

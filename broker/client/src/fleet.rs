@@ -4,6 +4,7 @@ use hyper::Method;
 use ironhub_api::replies::changes::ChangePage;
 use ironhub_api::replies::event_logs::EventLogList;
 use ironhub_api::replies::fleet::{SenderList, TroubleSummary};
+use ironhub_domain::loss::Loss;
 
 use super::percent::encode;
 use super::rest::Call;
@@ -33,6 +34,17 @@ impl RestClient {
     /// Stops tracking the lag of a consumer group in one log.
     pub async fn forget_consumer_group(&self, log: &str, group: &str) -> Result<(), ClientError> {
         let path = format!("/eventLogs/{}/consumerGroups/{}/forget", encode(log), encode(group));
+        self.call(Call::new(Method::POST, path)).await.map(drop)
+    }
+
+    /// The losses of data that nobody has dismissed.
+    pub async fn losses(&self) -> Result<Vec<Loss>, ClientError> {
+        self.fetch(Call::new(Method::GET, "/losses")).await
+    }
+
+    /// Removes a loss from the problems of the hub.
+    pub async fn dismiss_loss(&self, id: &str) -> Result<(), ClientError> {
+        let path = format!("/losses/{}/dismiss", encode(id));
         self.call(Call::new(Method::POST, path)).await.map(drop)
     }
 

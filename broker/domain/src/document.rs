@@ -54,10 +54,12 @@ pub enum DocumentKind {
     Account,
     /// The [rules](crate::topics::RuleList) for free topics; a hub has at most one such document.
     TopicRules,
+    /// A [loss](crate::loss) of data. Since version 0.3.
+    Loss,
 }
 
 impl DocumentKind {
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::Configuration,
         Self::Job,
         Self::Transfer,
@@ -76,6 +78,7 @@ impl DocumentKind {
         Self::KafkaGroup,
         Self::Account,
         Self::TopicRules,
+        Self::Loss,
     ];
 
     /// The number of this kind in records and commands. Numbers must never be reused.
@@ -94,6 +97,7 @@ impl DocumentKind {
             Self::KafkaGroup => 11,
             Self::Account => 12,
             Self::TopicRules => 13,
+            Self::Loss => 14,
             Self::Enrollment => 27,
             Self::EnrollmentGroup => 28,
             Self::Registration => 29,
@@ -123,8 +127,8 @@ impl DocumentKind {
             Self::LinkedHub => LINKED_HUBS_MAX,
             // Only services create enrollments, like devices. A setting limits the registrations of all partitions.
             Self::Enrollment | Self::Registration => usize::MAX,
-            // The system leader deletes those of deleted groups, and the oldest changes.
-            Self::Positions | Self::Change => usize::MAX,
+            // The system leader deletes those of deleted groups, the oldest changes, and dismissed losses.
+            Self::Positions | Self::Change | Self::Loss => usize::MAX,
             // The coordinator has the limit, so that a commit need not count them.
             Self::KafkaGroup => usize::MAX,
         }
@@ -137,7 +141,7 @@ impl DocumentKind {
 
     /// Whether the nodes that do not write the documents only show them to people, and need not notice their changes.
     pub const fn is_informational(self) -> bool {
-        matches!(self, Self::Positions | Self::Change | Self::KafkaGroup)
+        matches!(self, Self::Positions | Self::Change | Self::KafkaGroup | Self::Loss)
     }
 
     /// The name in errors, for documents without errors of their own.

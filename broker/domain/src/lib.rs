@@ -23,6 +23,7 @@ pub mod job;
 pub mod json;
 pub mod kafka;
 pub mod limits;
+pub mod loss;
 pub mod method;
 pub mod monitor;
 pub mod notice;

@@ -12,6 +12,7 @@ use ironhub_domain::configuration::Configuration;
 use ironhub_domain::configuration::rollout::{RolloutCounts, RolloutState};
 use ironhub_domain::device::trouble::TroubleKind;
 use ironhub_domain::device_log::Cause;
+use ironhub_domain::loss::{Loss, LossKind};
 use metrics::{describe_gauge, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use parking_lot::Mutex;
@@ -30,6 +31,7 @@ const REFUSED: &str = "ironhub.devices.refused";
 const REFUSED_RATIO: &str = "ironhub.devices.refused.ratio";
 const ROLLOUT_HALTED: &str = "ironhub.rollout.halted";
 const ROLLOUT_DEVICES: &str = "ironhub.rollout.devices";
+const LOSSES: &str = "ironhub.losses";
 
 static SETS: Mutex<Vec<Weak<Mutex<String>>>> = Mutex::new(Vec::new());
 
@@ -57,6 +59,16 @@ impl GaugeSet {
 
     pub(crate) fn set_troubles(&self, summary: &TroubleSummary) {
         self.replace(|| record_troubles(summary));
+    }
+
+    pub(crate) fn set_losses(&self, losses: &[Loss]) {
+        self.replace(|| {
+            describe_gauge!(LOSSES, "losses of data that nobody has dismissed");
+            for kind in LossKind::ALL {
+                let count = losses.iter().filter(|loss| loss.kind == kind).count();
+                gauge!(LOSSES, "kind" => kind.label()).set(count as f64);
+            }
+        });
     }
 
     pub(crate) fn set_rollouts<'a>(

@@ -47,6 +47,7 @@ const PERMITTED: &[(&str, &str)] = &[
          POST /keys/lock-out
          POST /keys/{}/{}
          DELETE/GET/PUT /logLevel
+         POST /losses/{}/dismiss
          GET /policies
          DELETE/GET/PUT /policies/{}
          POST /policies/{}/regenerate
@@ -100,6 +101,7 @@ const PERMITTED: &[(&str, &str)] = &[
          GET /registrations/{}
          POST /registrations/{}/query
          GET /changes
+         GET /losses
          GET /eventLogs
          GET /kafkaGroups
          GET /kafkaGroups/{}

@@ -22,7 +22,7 @@ PROVIDER = "127.0.0.2:9443"
 # The operations that each role adds to the one before it. Written by hand: everything else must be refused.
 VIEWER = """GET /openapi.json|GET /status|GET /status/history|GET /statistics/devices|GET /devices|GET /devices/x|GET /devices/x/modules
 GET /devices/x/connections|GET /devices/x/log|GET /deviceLog|GET /changes|GET /connections
-GET /eventLogs|GET /kafkaGroups|GET /kafkaGroups/x|GET /statistics/senders|GET /statistics/troubles
+GET /losses|GET /eventLogs|GET /kafkaGroups|GET /kafkaGroups/x|GET /statistics/senders|GET /statistics/troubles
 GET /accounts|GET /accounts/x|GET /topics|GET /topics/rules|GET /topics/check|GET /topics/sessions|GET /topics/session"""
 OPERATOR = """POST /devices/query|GET /twins/x|PATCH /twins/x|PUT /twins/x|POST /twins/x/methods|GET /twins/x/modules/x
 PATCH /twins/x/modules/x|PUT /twins/x/modules/x|POST /twins/x/modules/x/methods|POST /devices/x/messages/deviceBound

@@ -10,6 +10,7 @@ pub mod hub;
 pub mod inspection;
 pub mod jobs;
 pub mod kafka;
+pub mod losses;
 pub mod nodes;
 pub mod notices;
 pub mod provisioning;

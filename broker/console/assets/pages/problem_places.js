@@ -1,7 +1,11 @@
 // The page on which people can work on each problem.
 
+import { call, path } from "../parts/api.js";
+import { button } from "../parts/controls.js";
+import { openForm } from "../parts/dialog.js";
+import { command, sentence } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { address, hasRole } from "../parts/state.js";
+import { address, app, hasRole } from "../parts/state.js";
 
 const endpoint = (/** @type {string} */ id) => ["endpoint", address("endpoint", { id })];
 const troubles = () => ["devices", address("devices", { tab: "troubles" })];
@@ -34,8 +38,26 @@ const PLACES = {
   OldKeyValid: keys,
 };
 
-/** @param {{name: string, subject: string}} problem */
-export function problemButton({ name, subject }) {
+/** @param {string} id @param {string} summary */
+function dismissButton(id, summary) {
+  const line = command("loss dismiss", [id]);
+  const dismiss = () =>
+    openForm({
+      title: "Dismiss this loss",
+      text: [sentence(summary), ". Dismissing ends the problem and its alert. It brings no data back."],
+      submit: "Dismiss",
+      command: () => line,
+      run: () =>
+        call("POST", path`/losses/${id}/dismiss`)
+          .then(() => app.status.refresh())
+          .then(() => "The loss is dismissed."),
+    });
+  return button("Dismiss…", dismiss, { role: "owner", command: line });
+}
+
+/** @param {{name: string, subject: string, summary: string, lossId?: string}} problem */
+export function problemButton({ name, subject, summary, lossId }) {
+  if (lossId) return dismissButton(lossId, summary);
   const [label, href, role = "viewer"] = PLACES[name]?.(subject) ?? ["cluster", address("cluster")];
   return hasRole(role) && href !== location.pathname && h("a.button", { href }, `Show ${label}`);
 }

@@ -72,6 +72,9 @@ pub struct Problem {
     pub since: UnixMs,
     /// The nodes that report it. Empty for a problem of the whole hub.
     pub nodes: Vec<NodeId>,
+    /// Set if the problem is a [loss](crate::loss), which stays until it is dismissed.
+    #[serde(default, rename = "lossId", skip_serializing_if = "Option::is_none")]
+    pub loss_id: Option<String>,
 }
 
 impl Problem {
@@ -85,6 +88,7 @@ impl Problem {
             advice: advice.into(),
             since,
             nodes: Vec::new(),
+            loss_id: None,
         }
     }
 }

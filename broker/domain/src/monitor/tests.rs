@@ -54,6 +54,8 @@ const OTHER_ALERTS: &[(&str, &str)] = &[
     ("EndpointFailing", "the status takes it from the health of the endpoint, with its error"),
     ("EndpointPaused", "the status takes it from the health of the endpoint, with its backlog"),
     ("ConsumerBehind", "the status takes it from the lag, with the next expiry"),
+    ("WritesLost", "the status takes it from the stored losses"),
+    ("EventsLost", "the status takes it from the stored losses"),
 ];
 
 fn observe(monitor: &mut Monitor, metrics: &str, seconds: std::ops::Range<u64>) {

@@ -16,8 +16,8 @@ use super::operation::{Access, Matched, Operation};
 use super::service::{
     accounts, backups, bulk, certificates, changes, cluster, configurations, connections,
     consumer_groups, devices, diagnostics, digital_twins, endpoints, event_logs, feedback, fleet,
-    inspection, jobs, kafka_groups, keys, messages, modules, policies, queries, rollouts, routing,
-    settings, status, storage, topics, transfers, twins,
+    inspection, jobs, kafka_groups, keys, losses, messages, modules, policies, queries, rollouts,
+    routing, settings, status, storage, topics, transfers, twins,
 };
 use super::{edge, openapi, provisioning};
 
@@ -40,6 +40,7 @@ const TABLES: &[&[Operation]] = &[
     configurations::OPERATIONS,
     rollouts::OPERATIONS,
     changes::OPERATIONS,
+    losses::OPERATIONS,
     certificates::OPERATIONS,
     policies::OPERATIONS,
     consumer_groups::OPERATIONS,

@@ -12,6 +12,7 @@ use ironhub_api::requests::hub::*;
 use ironhub_api::requests::inspection::*;
 use ironhub_api::requests::jobs::*;
 use ironhub_api::requests::kafka::*;
+use ironhub_api::requests::losses::*;
 use ironhub_api::requests::nodes::*;
 use ironhub_api::requests::notices::*;
 use ironhub_api::requests::provisioning::*;
@@ -203,6 +204,9 @@ answers! { leader:
 
     StoreChange { id, change } => leader.system_records().store_change(&id, &change.0).await;
     ListChanges { search } => leader.system_records().list_changes(search).await.map(Json);
+    RecordLoss { report } => leader.system_records().record_loss(&report.0).await;
+    ListLosses {} => leader.system_records().list_losses().map(Json);
+    DismissLoss { id } => leader.system_records().dismiss_loss(&id).await;
 
     GetSettings {} => leader.system_records().settings();
     ChangeSettings { changes, if_match } => leader.system_records().change_settings(&changes, if_match).await;

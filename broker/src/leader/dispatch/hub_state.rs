@@ -230,6 +230,7 @@ impl HubState {
             | DocumentKind::Cluster
             | DocumentKind::Positions
             | DocumentKind::Change
+            | DocumentKind::Loss
             | DocumentKind::KafkaGroup
             | DocumentKind::SharedFile => Ok(()),
         }

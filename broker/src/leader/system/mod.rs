@@ -4,6 +4,7 @@ mod changes;
 pub(super) mod documents;
 mod doubling;
 pub(super) mod hub;
+mod losses;
 pub(super) mod notice_queue;
 pub(super) mod notices;
 pub(super) mod routing;
@@ -53,6 +54,8 @@ pub(crate) struct SystemScope {
     pub(super) topic_access: Mutex<()>,
     /// Locked while the layout of the partitions changes.
     layout: Mutex<()>,
+    /// Locked while a loss changes.
+    losses: Mutex<()>,
 }
 
 impl SystemScope {
@@ -73,6 +76,7 @@ impl SystemScope {
             positions: Mutex::default(),
             topic_access: Mutex::default(),
             layout: Mutex::default(),
+            losses: Mutex::default(),
         })
     }
 }
@@ -111,6 +115,7 @@ impl Leader {
             self.configurator().keep_rolled_out(),
             self.configurator().follow_plans(),
             self.system_records().trim_changes(),
+            self.system_records().follow_losses(),
             self.system_records().follow_doublings(),
             self.event_logs().keep_positions(),
             self.devices().measure_troubles(),

@@ -21,6 +21,7 @@ pub mod inspection;
 pub mod jobs;
 pub mod kafka_groups;
 pub mod keys;
+pub mod losses;
 pub mod messages;
 pub(super) mod module_json;
 pub mod modules;

@@ -16,6 +16,7 @@ use ironhub_domain::duration::describe_seconds;
 use ironhub_api::requests::registry::CountRegistry;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
+use ironhub_domain::loss::Loss;
 use ironhub_domain::monitor::{Problem, Severity, Span};
 
 use ironhub_domain::routing::EndpointKind;
@@ -23,6 +24,7 @@ use ironhub_domain::time::UnixMs;
 use tokio::time::timeout;
 
 use super::cluster::cluster;
+use super::losses;
 use super::request::{parameter, typed_reply};
 use crate::clock;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -57,11 +59,12 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let search =
         ChangeSearch { kind: Some(ChangeKind::Hub), max: CHANGES_MAX, ..ChangeSearch::default() };
-    let (monitoring, counts, destinations, changes) = tokio::join!(
+    let (monitoring, counts, destinations, changes, losses) = tokio::join!(
         cluster(&call)?.read_monitoring(),
         timeout(PART_TIME, router.call(CountRegistry {})),
         timeout(PART_TIME, list_destinations(router)),
         timeout(PART_TIME, router.call(ListChanges { search })),
+        timeout(PART_TIME, losses::list(router)),
     );
     let mut monitoring = monitoring?;
     let destinations = destinations.ok().and_then(Result::ok).map(|found| {
@@ -70,7 +73,10 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
         monitoring.problems.extend(found.problems);
         found.rows
     });
-    let is_whole = destinations.is_some() && monitoring.missing_nodes.is_empty();
+    let losses = losses.ok().and_then(Result::ok);
+    monitoring.problems.extend(losses.iter().flatten().map(Loss::problem));
+    let is_whole =
+        destinations.is_some() && losses.is_some() && monitoring.missing_nodes.is_empty();
     let problems = &mut monitoring.problems;
     if problems.is_empty() && !is_whole {
         let summary = "A part of the hub has not reported its state in time";
