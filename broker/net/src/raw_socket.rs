@@ -1,22 +1,14 @@
-//! Detects whether the peer has received the data that was written to a connection.
+//! The queues and options of the TCP connection below a stream.
 //!
 //! A write succeeds as soon as the operating system has the bytes, even for minutes after the peer lost its network.
-//! Data that the peer's system has not acknowledged (RFC 9293 3.8) may never arrive. If a protocol has no
-//! acknowledgments of its own, as MQTT at QoS 0 and settled deliveries in AMQP, this is the only way to detect a loss.
+//! Data that the peer's system has not acknowledged (RFC 9293 3.8) may never arrive. The peer may be a load balancer.
 
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
-use tokio::time::Instant;
-
-/// Time until the first check whether everything has arrived. The time doubles after each check, up to
-/// [`CHECK_PAUSE_MAX`].
-const CHECK_PAUSE: Duration = Duration::from_millis(100);
-const CHECK_PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Bytes that the hub has written, and that do not fit into the client's window.
 const UNSENT_BYTES: libc::c_int = 128 * 1024;
@@ -98,53 +90,6 @@ impl Abort {
     }
 }
 
-/// Remembers the latest sent item until it has arrived. Items are identified by increasing numbers. Uses no memory
-/// while nothing is being sent.
-#[derive(Debug, Default)]
-pub struct DeliveryTracker(Option<Box<Sent>>);
-
-#[derive(Debug)]
-struct Sent {
-    item: u64,
-    next_check: Instant,
-    pause: Duration,
-}
-
-impl DeliveryTracker {
-    /// Notes that the item `item` and all earlier ones were written to the stream, or will be before the stream is
-    /// flushed.
-    pub fn send(&mut self, item: u64, now: Instant) {
-        let before = self.0.as_ref().map_or(0, |sent| sent.item);
-        let sent =
-            Sent { item: item.max(before), next_check: now + CHECK_PAUSE, pause: CHECK_PAUSE };
-        self.0 = Some(Box::new(sent));
-    }
-
-    /// Returns the number of the latest item once it has arrived. `flushed` says that the protocol has no data left to
-    /// write.
-    pub fn take_delivered(
-        &mut self,
-        flushed: bool,
-        socket: RawSocket,
-        now: Instant,
-    ) -> Option<u64> {
-        let sent = self.0.as_mut()?;
-        if flushed && socket.has_arrived() {
-            return self.0.take().map(|sent| sent.item);
-        }
-        if sent.next_check <= now {
-            sent.pause = (sent.pause * 2).min(CHECK_PAUSE_MAX);
-            sent.next_check = now + sent.pause;
-        }
-        None
-    }
-
-    /// The latest time for the next check.
-    pub fn due(&self) -> Option<Instant> {
-        self.0.as_ref().map(|sent| sent.next_check)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -176,24 +121,5 @@ mod tests {
         while !socket.has_arrived() {
             tokio::task::yield_now().await;
         }
-    }
-
-    #[test]
-    fn sent_items_arrive_once_and_only_after_a_flush() {
-        let start = Instant::now();
-        let mut tracker = DeliveryTracker::default();
-        assert_eq!(tracker.take_delivered(true, RawSocket::default(), start), None);
-        tracker.send(3, start);
-        tracker.send(2, start);
-        assert_eq!(tracker.take_delivered(false, RawSocket::default(), start), None);
-        assert_eq!(tracker.due(), Some(start + CHECK_PAUSE));
-        let later = start + CHECK_PAUSE;
-        assert_eq!(tracker.take_delivered(false, RawSocket::default(), later), None);
-        assert_eq!(tracker.due(), Some(later + 2 * CHECK_PAUSE), "asked more and more rarely");
-        assert_eq!(tracker.take_delivered(true, RawSocket::default(), later), Some(3));
-        assert_eq!(
-            (tracker.take_delivered(true, RawSocket::default(), later), tracker.due()),
-            (None, None)
-        );
     }
 }

@@ -78,6 +78,8 @@ pub(super) struct ClientConnection<S> {
     /// Exists after the first token of a policy.
     pub(super) revocations: Option<Revocations>,
     pub(super) close_reason: Option<String>,
+    /// Why the hub closes the connection as soon as it is open. IoT Edge discards its stored messages if one ends before that.
+    pub(super) refusal: Option<&'static str>,
     /// Close the TCP connection without AMQP frames.
     pub(super) is_dropped: bool,
     /// The client has sent a valid `open` or SASL login.
@@ -119,6 +121,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             tokens_end: None,
             revocations: None,
             close_reason: None,
+            refusal: None,
             is_dropped: false,
             has_spoken: false,
             provisioning: None,
@@ -203,8 +206,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Closes the connection because the hub ends.
     fn leave(&mut self) {
-        self.devices.clear(&Report::new(Event::Disconnected, Cause::HubStopping, ""));
         let text = "the hub is shutting down";
+        if !self.connection.is_open() {
+            self.refusal = Some(text);
+            return;
+        }
+        self.devices.clear(&Report::new(Event::Disconnected, Cause::HubStopping, ""));
         self.close_with(Error::new(condition::CONNECTION_FORCED, text));
     }
 
@@ -219,12 +226,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     /// Processes everything that does not have to wait.
     fn work(&mut self) {
-        // Before any input is processed, because it may end the connection.
-        let flushed = self.connection.output().is_empty() && self.socket.is_flushed();
-        self.devices.confirm_desired(flushed);
         let now = self.now();
         let may_read = self.check_facts();
         while may_read && let Some(event) = self.connection.poll(&mut self.socket.input, now) {
+            if let (amqp::Event::Opened(_), Some(text)) = (&event, self.refusal) {
+                self.close_with(Error::new(condition::CONNECTION_FORCED, text));
+                continue;
+            }
             if self.starts_provisioning(&event) {
                 self.provisioning = Some(Box::new(event));
                 return;
@@ -322,6 +330,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         self.devices.reading = false;
         if !full && self.facts_due.is_none() && !self.connection.is_closed() {
             self.devices.reading = self.socket.poll_read(cx)?;
+            if self.devices.reading {
+                self.devices
+                    .on_input(self.connection.output().is_empty() && self.socket.is_flushed());
+            }
             moved |= self.devices.reading;
             // There may be more data.
             self.devices.reading |= turns::is_over();
@@ -378,7 +390,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         }
         let services = self.services.as_ref().and_then(|services| services.due());
         let devices = self.devices.deadline();
-        let own = [self.review_due, self.redirect_due, self.facts_due];
+        let own = [self.review_due, self.redirect_due, self.facts_due, self.token_validator.due()];
         let dues = [self.socket.stalls_at(), devices, services].into_iter().chain(own);
         for due in dues.flatten() {
             deadline = deadline.min(due);

@@ -3,7 +3,7 @@
 use ironhub_api::requests::receivers::ReceiverError;
 use ironhub_domain::HubError;
 use ironhub_domain::error::ErrorClass;
-use ironhub_wire::amqp::{Error, condition};
+use ironhub_wire::amqp::{Error, Symbol, condition};
 
 /// The AMQP error condition.
 pub(super) fn condition(error: &HubError) -> &'static str {
@@ -34,6 +34,20 @@ pub(super) fn error(error: &HubError) -> Error {
         other => other.to_string(),
     };
     Error::new(condition(error), text)
+}
+
+/// Whether a later attempt can succeed without a change by the client.
+pub(super) fn is_passing(error: &HubError) -> bool {
+    error.class().is_temporary() || error.class() == ErrorClass::Internal
+}
+
+/// Like [`error`], but a passing failure gets the condition `forced`. IoT Edge never attaches a link again after the others.
+pub(super) fn retryable(failure: &HubError, forced: &'static str) -> Error {
+    let mut error = error(failure);
+    if is_passing(failure) {
+        error.condition = Symbol::from_static(forced);
+    }
+    error
 }
 
 /// The AMQP error for a receiver that is refused or evicted.

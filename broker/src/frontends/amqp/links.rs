@@ -50,6 +50,7 @@ impl Link {
 impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     pub(super) fn on_event(&mut self, event: Event) {
         match event {
+            Event::SaslPlain { .. } if self.refusal.is_some() => self.connection.sasl_unavailable(),
             Event::SaslPlain { user, password } => {
                 self.has_spoken = true;
                 self.on_plain(&user, &password);
@@ -102,6 +103,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 self.links.remove(link);
             }
             Event::Closed { error } => {
+                if error.is_none() {
+                    self.devices.on_goodbye();
+                }
                 self.links.clear();
                 self.devices.clear(&report_close(error.as_deref()));
                 self.clear_services();
@@ -220,12 +224,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
 
     fn on_transfer(&mut self, link: LinkId, delivery: u32, settled: bool, message: &Bytes) {
         let request = Request::read(message);
-        let request = match (self.links.get(link), request) {
-            (Some(Link::CbsRequests), Ok(request)) => {
-                return self.on_put_token(PutToken { link, delivery, settled, request });
-            }
-            (_, request) => request,
-        };
         // A request is settled before the response is sent (service-protocols.md 3.1 E12).
         match (&request, settled) {
             (_, true) => self.connection.return_credit(link),
@@ -236,10 +234,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             }
         }
         let Ok(request) = request else { return };
-        if let Some(Link::ManagementRequests) = self.links.get(link) {
-            let response = self.answer_management(&request);
-            let to = self.reply_link(link, &request);
-            self.queue_reply(to, Reply::Pending(Box::new(request), response));
+        match self.links.get(link) {
+            Some(Link::CbsRequests) => self.on_put_token(PutToken { link, request }),
+            Some(Link::ManagementRequests) => {
+                let response = self.answer_management(&request);
+                let to = self.reply_link(link, &request);
+                self.queue_reply(to, Reply::Pending(Box::new(request), response));
+            }
+            _ => {}
         }
     }
 

@@ -7,9 +7,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::net::Peer;
 
-use super::AmqpContext;
 use super::connection::ClientConnection;
 use super::socket::SocketEnd;
+use super::{AmqpContext, AmqpOptions};
 
 /// The reason for the end of a connection.
 #[derive(Debug, thiserror::Error)]
@@ -41,8 +41,9 @@ where
     let peer = peer.into();
     let mut connection = Box::new(ClientConnection::new(stream, peer.clone(), context));
     async move {
-        if connection.context.options.router.wait_for_facts().await.is_err() {
-            return tracing::debug!(%peer, "AMQP connection closed: no contact with the majority");
+        if !connection.context.options.router.has_facts() {
+            let options = &connection.context.options;
+            connection.refusal = Box::pin(wait_for_facts(options)).await.err();
         }
         let ended = connection.run().await;
         tracing::debug!(%peer, reason = %ended, "AMQP connection closed");
@@ -52,4 +53,14 @@ where
         }
         Box::pin(connection.close()).await;
     }
+}
+
+/// Returns why the connection cannot be served if this node has no contact with the majority.
+async fn wait_for_facts(options: &AmqpOptions) -> Result<(), &'static str> {
+    let mut draining = options.draining.clone();
+    let has_facts = tokio::select! {
+        facts = options.router.wait_for_facts() => facts.is_ok(),
+        Ok(_) = draining.wait_for(|is_draining| *is_draining) => false,
+    };
+    has_facts.then_some(()).ok_or("this node has no contact with the majority of the nodes")
 }

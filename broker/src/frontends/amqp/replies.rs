@@ -33,6 +33,11 @@ impl Replies {
         bytes.sum()
     }
 
+    /// Whether responses that can wait elsewhere should do so.
+    pub(super) fn is_crowded(&self) -> bool {
+        self.0.len() >= REPLIES_MAX / 2
+    }
+
     /// Returns `false` if too many responses wait.
     pub(super) fn push(&mut self, link: LinkId, reply: Reply) -> bool {
         let has_room = self.0.len() < REPLIES_MAX;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{CredentialMark, Permissions};
 use ironhub_domain::ids::IdentityId;
-use ironhub_wire::amqp::{DeliveryState, Error, LinkId, Text, condition};
+use ironhub_wire::amqp::{Error, LinkId, Text, condition};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use super::connection::ClientConnection;
 use super::grants::Bearer;
 use super::links::Link;
 use super::requests::Response;
-use super::token_validator::{self, PutToken, TokenSource, ValidToken};
+use super::token_validator::{self, Limits, PutToken, TokenSource, ValidToken};
 use super::{AmqpContext, errors, metrics};
 use crate::clock;
 use crate::net::Identity;
@@ -73,19 +73,26 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
     }
 
     pub(super) fn on_put_token(&mut self, put: PutToken) {
-        if !self.token_validator.push(put) {
+        if !self.token_validator.push(put, self.token_limits()) {
             let text = "too many pending put-token requests";
             self.close_with(Error::new(condition::RESOURCE_LIMIT_EXCEEDED, text));
         }
     }
 
+    fn token_limits(&self) -> Limits {
+        if self.token_due.is_some() { Limits::ANONYMOUS } else { Limits::LOGGED_IN }
+    }
+
     /// Processes the waiting put-token requests.
     pub(super) fn work_tokens(&mut self) {
         loop {
-            while let Some((source, result)) = self.token_validator.poll() {
+            // When a leader returns, more tokens may be decided at once than the client has credit for.
+            while !self.replies.is_crowded()
+                && let Some((source, result)) = self.token_validator.poll()
+            {
                 self.on_validated(source, result);
             }
-            let Some(put) = self.token_validator.next() else { return };
+            let Some(put) = self.token_validator.next(self.token_limits()) else { return };
             match cbs::put_token(&put.request, &self.context, clock::now()) {
                 Ok(presented) => match presented.bearer.clone() {
                     ClaimedBearer::Policy(principal) => {
@@ -100,7 +107,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 Err(answer) => {
                     metrics::count_refused_token("unauthorized");
                     self.record_put_token(&put.request, &answer);
-                    self.answer_put(&put, &answer);
+                    self.reply(put.link, &put.request, &answer);
                 }
             }
         }
@@ -123,12 +130,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
                 self.plain = outcome.is_ok();
                 self.connection.sasl_outcome(outcome.is_ok());
             }
-            TokenSource::Put(put) => {
-                let audience = put.request.text("name").unwrap_or_default();
-                let answer =
-                    outcome.map_or_else(|failed| failed, |()| Response::accept_token(audience));
-                self.answer_put(&put, &answer);
-            }
+            TokenSource::Put(put) => match outcome {
+                Ok(()) => {
+                    self.reply(put.link, &put.request, &Response::accept_token(put.audience()))
+                }
+                Err(failed) if failed.status >= 500 => {
+                    let text = "the hub cannot accept this connection now";
+                    self.close_with(Error::new(condition::CONNECTION_FORCED, text));
+                }
+                Err(failed) => self.reply(put.link, &put.request, &failed),
+            },
         }
     }
 
@@ -184,14 +195,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         Ok(())
     }
 
-    /// Settles a request, then sends the response (service-protocols.md 3.1 E12).
-    fn answer_put(&mut self, put: &PutToken, answer: &Response) {
-        if put.settled {
-            self.connection.return_credit(put.link);
-        } else {
-            self.connection.settle(put.link, put.delivery, DeliveryState::Accepted);
+    /// The error for a missing token. It is final, unless the client may be waiting for the hub: then it gets the condition `forced`.
+    fn lack_of_token(&self, forced: &'static str, text: &'static str) -> Error {
+        if self.token_validator.is_busy() || self.facts_due.is_some() {
+            return Error::new(forced, "the hub cannot check tokens now");
         }
-        self.reply(put.link, &put.request, answer);
+        Error::new(condition::UNAUTHORIZED_ACCESS, text)
     }
 
     /// Detaches links whose token has expired. Closes the connection if it has received no token in time, or has no
@@ -200,7 +209,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         if self.token_due.is_some_and(|due| due <= Instant::now()) {
             self.token_due = None;
             let text = "no token was sent in time";
-            return self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+            return self.close_with(self.lack_of_token(condition::CONNECTION_FORCED, text));
         }
         if self.plain && self.connection.is_open() && !self.is_authorized() {
             let text = "the token of the connection has expired";
@@ -218,7 +227,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             self.tokens_end = self.grants.next_end(now);
             if !self.is_authorized() {
                 let text = "the connection has no valid token";
-                self.close_with(Error::new(condition::UNAUTHORIZED_ACCESS, text));
+                self.close_with(self.lack_of_token(condition::CONNECTION_FORCED, text));
             }
         }
     }
@@ -273,7 +282,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
             Ok(false) => {
                 Error::new(condition::UNAUTHORIZED_ACCESS, "the device's credentials were revoked")
             }
-            Err(error) => errors::error(&error),
+            Err(error) => errors::retryable(&error, condition::CONNECTION_FORCED),
         });
         true
     }
@@ -326,6 +335,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ClientConnection<S> {
         self.expire_services();
         let grants = &self.grants;
         let now = clock::now();
-        self.devices.expire(|identity| grants.keep_links_of(identity, now), &mut self.connection);
+        let error = self.lack_of_token(condition::DETACH_FORCED, "the token has expired");
+        let may_stay = |identity: &IdentityId| grants.keep_links_of(identity, now);
+        self.devices.expire(may_stay, &error, &mut self.connection);
     }
 }

@@ -25,7 +25,7 @@ use super::subscriptions::Subscriptions;
 use super::terms::Terms;
 use super::write_buffer::WriteBuffer;
 use crate::frontends::session::Inbox;
-use crate::net::{DeliveryTracker, RawSocket};
+use crate::net::DeliveryTracker;
 use crate::router::DeviceSession;
 use crate::router::request::{D2cReply, Features, Push};
 
@@ -106,7 +106,7 @@ impl Downlink {
     /// The next time at which `poll` has work to do.
     pub(super) fn due(&self) -> Option<Instant> {
         let again = self.requests.as_ref().and_then(|requests| requests.due());
-        again.into_iter().chain(self.hold_until).chain(self.desired.due()).min()
+        again.into_iter().chain(self.hold_until).min()
     }
 
     /// Stores the session if its expiry changes.
@@ -228,14 +228,19 @@ impl Downlink {
         self.enqueue(Request::Settle { lock, how });
     }
 
-    /// Reports the desired properties that have reached the client. MQTT clients do not acknowledge them.
+    /// Reports the desired properties whose arrival an input of the client proves. MQTT clients do not acknowledge them.
     pub(super) fn confirm_desired(
         &mut self,
-        flushed: bool,
-        socket: RawSocket,
+        is_goodbye: bool,
+        has_left: impl FnOnce() -> bool,
         device: &DeviceSession,
     ) {
-        if let Some(version) = self.desired.take_delivered(flushed, socket, Instant::now()) {
+        let version = if is_goodbye {
+            self.desired.on_goodbye(has_left)
+        } else {
+            self.desired.on_input(Instant::now, has_left)
+        };
+        if let Some(version) = version {
             device.saw_desired(version);
         }
     }
@@ -289,7 +294,7 @@ impl Downlink {
                 device.add_c2d_credit(credit);
             }
             if let Some(version) = progress.sent_desired {
-                self.desired.send(version, Instant::now());
+                self.desired.send(version);
             }
             if progress.subscribed {
                 self.report_features(device);
@@ -317,7 +322,7 @@ impl Downlink {
             Push::Desired(notice) => {
                 let topic = desired_properties_topic(notice.version);
                 if publish_at_most_once(&self.subscriptions, write_buffer, &topic, &notice.body) {
-                    self.desired.send(notice.version, Instant::now());
+                    self.desired.send(notice.version);
                 }
             }
             Push::Method(call) => {

@@ -190,14 +190,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
                 }
             }
         }
-        // Before any input is processed, because it may end the connection.
-        if let Some(device) = &mut self.device {
-            device.downlink.confirm_desired(
-                self.write_buffer.is_flushed(),
-                self.socket,
-                &device.session,
-            );
-        }
         let had_topics = self.topics.open.is_some();
         if had_topics {
             self.poll_topics(cx);
@@ -334,6 +326,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
     /// Processes the data of a read. Messages before a protocol violation are still sent to the device actor.
     fn take(&mut self, mut input: Bytes) -> Result<(), Cause> {
         let arrived = input.len();
+        let is_flushed = self.write_buffer.is_flushed();
         let mut batch = Batch::default();
         let taken = Packets {
             device: self.device.as_mut(),
@@ -346,6 +339,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             deadlines: &mut self.deadlines,
         }
         .take(&mut input);
+        if let Some(DevicePart { downlink, session, .. }) = &mut self.device {
+            let is_goodbye = matches!(taken, Err(Cause::Disconnect));
+            downlink.confirm_desired(
+                is_goodbye,
+                || is_flushed && self.socket.has_arrived(),
+                session,
+            );
+        }
         if input.len() < arrived {
             self.deadlines.packet(Instant::now());
         }

@@ -11,6 +11,7 @@ use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{StreamExt, stream};
 use ironhub_api::requests::steps::ReviewChildren;
+use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
 
@@ -124,11 +125,11 @@ impl Gateways<'_> {
         };
         for (module, key) in active.execute(|actor, _| Ok(actor.gateway_sessions())).await? {
             let identity = IdentityId { device: device.clone(), module };
-            if !self.may_continue(&identity, key).await {
+            if let Some(reason) = self.find_close_reason(&identity, key).await {
                 let module = identity.module;
                 active
                     .tell(move |actor, ctx| {
-                        actor.revoke_gateway_key(module.as_ref(), key, ctx);
+                        actor.revoke_gateway_key(module.as_ref(), key, reason, ctx);
                     })
                     .await;
             }
@@ -136,8 +137,13 @@ impl Gateways<'_> {
         Ok(())
     }
 
-    /// If the gateway cannot be checked for longer than a move of its leader takes, the session must not continue either.
-    async fn may_continue(self, identity: &IdentityId, key: GatewayKey) -> bool {
+    /// If the gateway cannot be checked for longer than a move of its leader takes, the session must not continue either. Its
+    /// client then gets a reason after which it retries.
+    async fn find_close_reason(
+        self,
+        identity: &IdentityId,
+        key: GatewayKey,
+    ) -> Option<CloseReason> {
         let began = Instant::now();
         loop {
             match self.may_connect(identity, key).await {
@@ -146,7 +152,8 @@ impl Gateways<'_> {
                 {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                outcome => return outcome.unwrap_or(false),
+                Ok(may_connect) => return (!may_connect).then_some(CloseReason::Rekeyed),
+                Err(_) => return Some(CloseReason::NodeLost),
             }
         }
     }

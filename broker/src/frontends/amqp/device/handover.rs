@@ -81,7 +81,7 @@ pub(super) fn close_error(reason: CloseReason) -> Error {
         CloseReason::Rekeyed => {
             (condition::UNAUTHORIZED_ACCESS, "the credentials of the identity were changed")
         }
-        CloseReason::Slow => (condition::RESOURCE_LIMIT_EXCEEDED, "the client is too slow"),
+        CloseReason::Slow => (condition::DETACH_FORCED, "the client is too slow"),
         CloseReason::Operator => (condition::DETACH_FORCED, "disconnected by an operator"),
         CloseReason::ShuttingDown | CloseReason::NodeLost | CloseReason::Rebalanced => {
             (condition::DETACH_FORCED, "the hub is shutting down")

@@ -73,6 +73,10 @@ pub(super) struct Devices {
     held: usize,
     /// Desired properties that were sent to the client and may not have arrived.
     desired: DeliveryTracker,
+    /// The number of times that desired properties were sent. These numbers are the items of `desired`.
+    desired_count: u64,
+    /// Whether all output was written when the last input arrived.
+    was_flushed: bool,
     removal: Option<CloseReason>,
     /// The last read returned data, so there may be more.
     pub(super) reading: bool,
@@ -96,6 +100,8 @@ impl Devices {
             timers: Vec::new(),
             held: 0,
             desired: DeliveryTracker::default(),
+            desired_count: 0,
+            was_flushed: false,
             removal: None,
             reading: false,
             fault_injection,
@@ -145,14 +151,29 @@ impl Devices {
 
     /// The time of the next timer.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.timers.iter().map(|(at, _)| *at).chain(self.desired.due()).min()
+        self.timers.iter().map(|(at, _)| *at).min()
     }
 
-    /// Reports to the device actors which desired properties have reached the client. Pre-settled messages are not
-    /// acknowledged, so this depends on the state of the socket.
-    pub(super) fn confirm_desired(&mut self, flushed: bool) {
-        if self.desired.take_delivered(flushed, self.socket, Instant::now()).is_some() {
-            self.devices.iter_mut().flatten().for_each(|device| device.confirm_desired());
+    /// Reports the desired properties whose arrival an input of the client proves. Pre-settled messages are not acknowledged.
+    pub(super) fn on_input(&mut self, is_flushed: bool) {
+        self.was_flushed = is_flushed;
+        let proven =
+            self.desired.on_input(Instant::now, || is_flushed && self.socket.has_arrived());
+        self.confirm_desired(proven);
+    }
+
+    /// Like [`Self::on_input`], for a client that closes its connection without an error.
+    pub(super) fn on_goodbye(&mut self) {
+        let proven = self.desired.on_goodbye(|| self.was_flushed && self.socket.has_arrived());
+        self.confirm_desired(proven);
+    }
+
+    fn confirm_desired(&mut self, proven: Option<u64>) {
+        let Some(proven) = proven else { return };
+        for device in self.devices.iter_mut().flatten() {
+            if device.desired_number <= proven {
+                device.confirm_desired();
+            }
         }
     }
 
@@ -323,7 +344,9 @@ impl Devices {
         }
         self.held -= result.freed;
         if result.sent_desired {
-            self.desired.send(0, now);
+            self.desired_count += 1;
+            device.desired_number = self.desired_count;
+            self.desired.send(self.desired_count);
         }
         self.timers.retain(|(_, other)| *other != number);
         self.timers.extend(result.wake_at.map(|at| (at, number)));
@@ -404,16 +427,16 @@ impl Devices {
     pub(crate) fn expire(
         &mut self,
         may_stay: impl Fn(&IdentityId) -> bool,
+        error: &Error,
         connection: &mut Connection,
     ) {
-        let error = Error::new(condition::UNAUTHORIZED_ACCESS, "the token has expired");
         for number in 0..self.devices.len() {
             let device = self.devices[number].as_ref();
             if let Some(device) =
                 device.filter(|device| device.has_token() && !may_stay(&device.identity))
             {
-                device.record(report_close(Some(&error)));
-                self.remove(number as u32, Some(&error), connection);
+                device.record(report_close(Some(error)));
+                self.remove(number as u32, Some(error), connection);
             }
         }
     }
@@ -434,7 +457,15 @@ impl Device {
 impl Devices {
     /// Removes a link, and the identity if this was its last link.
     pub(crate) fn on_detached(&mut self, link: LinkId, error: Option<&Error>) {
+        let (was_flushed, socket) = (self.was_flushed, self.socket);
         let Some(device) = self.touch(link) else { return };
+        let is_twin_link = device
+            .link(link)
+            .is_some_and(|link| matches!(link.purpose, link::Purpose::TwinResponses { .. }));
+        // This is the goodbye of one identity.
+        if is_twin_link && error.is_none() && was_flushed && socket.has_arrived() {
+            device.confirm_desired();
+        }
         device.on_detached(link);
         if error.is_some() || device.is_unused() {
             device.record(report_close(error));

@@ -64,6 +64,8 @@ pub(super) struct Device {
     pub(super) answers: VecDeque<Response>,
     /// Newest version of the desired properties that was sent but may not have arrived, or 0.
     pub(super) desired_sent: u64,
+    /// The number under which the connection tracks its arrival.
+    pub(super) desired_number: u64,
     pub(super) nonce: Nonce,
     pub(super) faults: Option<Box<Faults>>,
     state: State,
@@ -130,6 +132,7 @@ impl Device {
             operations: Vec::new(),
             answers: VecDeque::new(),
             desired_sent: 0,
+            desired_number: 0,
             nonce: methods::nonce(),
             faults: None,
             state: State::Opening(Box::new(opening)),
@@ -318,7 +321,8 @@ impl Device {
                 tracing::debug!(identity = %self.identity, %error, "device login refused");
                 for (link, attach) in waiting {
                     metrics::count_refused_link(errors::condition(&error));
-                    connection.refuse(link.id, &attach, errors::error(&error));
+                    let refusal = errors::retryable(&error, condition::DETACH_FORCED);
+                    connection.refuse(link.id, &attach, refusal);
                 }
                 Poll::Ready(false)
             }

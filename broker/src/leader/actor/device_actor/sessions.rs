@@ -325,6 +325,7 @@ impl DeviceActor {
         &mut self,
         module: Option<&ModuleId>,
         key: GatewayKey,
+        reason: CloseReason,
         ctx: &mut Ctx,
     ) {
         if self
@@ -332,7 +333,7 @@ impl DeviceActor {
             .current(module)
             .is_some_and(|session| session.proof() == Proof::Gateway(key))
         {
-            self.close_session(module, CloseReason::Rekeyed, ctx);
+            self.close_session(module, reason, ctx);
         }
     }
 

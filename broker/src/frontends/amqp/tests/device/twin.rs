@@ -156,7 +156,11 @@ fn sends_desired_properties_only_to_subscribers() {
             assert_eq!(annotations.text("resource"), Some("/properties/desired"));
             assert_eq!(annotations.get("version"), Some(&Value::Long(version)));
         }
-        amqp.probe.until("dev1", |dev1| dev1.seen == Some(4)).await;
+        assert_eq!(amqp.probe.requests("dev1").seen, None, "only the client can prove the arrival");
+        while amqp.probe.requests("dev1").seen != Some(4) {
+            assert_eq!(client.put_own("devices/dev1").await, 200);
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        }
         client.transfer_of(2, 0, true, &request(None, &[operation("DELETE"), DESIRED], b"")).await;
         client.message(3).await;
         amqp.probe.until("dev1", |dev1| !dev1.features.desired).await;
