@@ -612,6 +612,12 @@ impl Login {
         held
     }
 
+    /// The bytes that the connections of this identity may still use together. 0 while the node is near its memory limit.
+    pub fn memory_room(&self) -> usize {
+        let Some(entry) = &self.0 else { return usize::MAX };
+        entry.gate.memory.room_of(entry.identity.load(Ordering::Relaxed))
+    }
+
     /// Whether the connection must close because its identity uses too much memory. The task of the connection is woken
     /// when this changes.
     pub fn must_close(&self) -> bool {

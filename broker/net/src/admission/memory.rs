@@ -116,6 +116,14 @@ impl ClientMemory {
         group.len()
     }
 
+    /// The bytes that an identity may still use before connections must close.
+    pub(super) fn room_of(&self, identity: u64) -> usize {
+        let accounts = self.accounts.lock();
+        let used = accounts.identities.get(&identity).map_or(0, |account| account.bytes);
+        let own = (self.per_identity * users(identity)).saturating_sub(used);
+        if self.is_low() { 0 } else { own.min(accounts.limit.saturating_sub(accounts.bytes)) }
+    }
+
     /// Takes over the current count of a connection.
     pub(super) fn update(&self, identity: u64, entry: &Arc<Entry>) {
         let mut closing = Vec::new();

@@ -20,10 +20,14 @@ use super::reader::PartitionReader;
 use super::records::BatchEncoder;
 use super::topics::{Topic, find_partition};
 use super::{Session, metrics};
-use crate::net::admission::Held;
+use crate::net::admission::{Held, Login};
 
 /// The size of a response above which the hub reads no further events, even if the client allows more.
 const RESPONSE_BYTES: usize = 1024 * 1024;
+/// While the clients of a policy use much memory, a response gets only this part of what is left, but at least the minimum. Many
+/// readers of a backlog then get small responses instead of losing their connections.
+const ROOM_PART: usize = 64;
+const RESPONSE_BYTES_MIN: usize = 16 * 1024;
 /// The stored size of the events in one read.
 const READ_BYTES: usize = 64 * 1024;
 /// The same for a read from the leader, and for all of these reads of a connection.
@@ -72,6 +76,9 @@ struct Collector {
     encoder: BatchEncoder,
     /// The limit of the client.
     bytes_max: usize,
+    /// The limit of the hub. It only falls.
+    response_bytes: usize,
+    login: Login,
     leader_read_bytes: usize,
     memory: Held,
     /// Includes events that did not fit, so that small limits cannot cause much work.
@@ -203,6 +210,8 @@ impl Fetcher {
         let mut collector = Collector {
             encoder: BatchEncoder::new(session.context.router.live_settings().load().kafka_headers),
             bytes_max: size(request.max_bytes),
+            response_bytes: RESPONSE_BYTES,
+            login: session.peer.login.clone(),
             leader_read_bytes: LEADER_READ_BYTES
                 .min(ALL_LEADER_READS_BYTES / partitions.len().max(1)),
             memory: session.peer.login.hold(0),
@@ -274,12 +283,18 @@ impl PartitionFetch {
 
 impl Collector {
     fn is_full(&self) -> bool {
-        self.read_bytes >= RESPONSE_BYTES.min(self.bytes_max).max(1)
+        self.read_bytes >= self.response_bytes.min(self.bytes_max).max(1)
     }
 
     /// Adds the events of a partition that this node has now.
     async fn fill(&mut self, fetch: &mut PartitionFetch) {
         while !self.is_full() && !fetch.is_full {
+            // Rare events must not cost a lock.
+            if fetch.reader.log().is_some_and(|log| log.count_from(fetch.reader.next()) > 1) {
+                let share = (self.login.memory_room() / ROOM_PART).max(RESPONSE_BYTES_MIN);
+                self.response_bytes = self.response_bytes.min(share.max(self.read_bytes + 1));
+            }
+            let left = self.response_bytes.saturating_sub(self.read_bytes);
             let before = fetch.records.len();
             let room = fetch
                 .bytes_max
@@ -288,7 +303,10 @@ impl Collector {
             // A small event is about four times as large with its headers.
             let events = fetch
                 .reader
-                .read(READ_BYTES.min(room / 4), self.leader_read_bytes.min(fetch.bytes_max / 4))
+                .read(
+                    READ_BYTES.min(room / 4).min(self.response_bytes / 2),
+                    self.leader_read_bytes.min(fetch.bytes_max / 4).min(self.response_bytes / 2),
+                )
                 .await;
             if events.is_empty() {
                 return;
@@ -298,10 +316,7 @@ impl Collector {
                 let waiting =
                     fetch.reader.log().map_or(0, |log| log.count_from(fetch.reader.next()))
                         as usize;
-                fetch.records.reserve(
-                    room.min(RESPONSE_BYTES - self.read_bytes).min(waiting * RECORD_BYTES)
-                        + RECORD_BYTES,
-                );
+                fetch.records.reserve(room.min(left).min(waiting * RECORD_BYTES) + RECORD_BYTES);
             }
             let (sent, rest) = events.split_at(self.encoder.append(
                 &mut fetch.records,

@@ -15,10 +15,10 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::EventLog;
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::leader::event_source::{EventSource, LAG_TIME, LeaderRead, RECENT_EVENTS};
+use crate::leader::event_source::{EventSource, LAG_TIME, LeaderRead, RECENT_EVENTS, read_stored};
 use crate::net::admission::{Held, Login};
 
 /// Pause after the leader has failed.
@@ -149,9 +149,7 @@ impl PartitionReader {
             1..=RECENT_EVENTS => self.source.read(partition, next, bytes),
             _ => {
                 let source = self.source.clone();
-                spawn_blocking(move || source.read(partition, next, bytes))
-                    .await
-                    .unwrap_or(Err(HubError::ShuttingDown))
+                read_stored(move || source.read(partition, next, bytes)).await
             }
         };
         let log = *self.replica.borrow();

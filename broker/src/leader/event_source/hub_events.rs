@@ -17,6 +17,7 @@ use ironhub_domain::time::UnixMs;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use super::read_stored;
 use super::{EventLogs, EventSource, LeaderRead};
 use crate::leader::dispatch::calls::confirm_lead;
 use crate::leader::{Answer, Leader, run_blocking};
@@ -72,7 +73,7 @@ impl EventLogs<'_> {
             // The checkpoint may come from a follower that has applied more than this leader.
             confirm_lead(self.leader.state.context_at(partition)?.partition()).await?;
         }
-        run_blocking(move || reader.resolve(position)).await?
+        read_stored(move || reader.resolve(position)).await
     }
 
     pub(in crate::leader) async fn read_events(
@@ -88,10 +89,10 @@ impl EventLogs<'_> {
         if timeout(WAIT_MAX, has_more).await.is_err() {
             return Ok((Vec::new(), reader.bounds()));
         }
-        run_blocking(move || {
+        read_stored(move || {
             Ok((reader.read(sequence, bytes_max, READ_EVENTS_MAX)?, reader.bounds()))
         })
-        .await?
+        .await
     }
 
     /// The counters of an event log in the replica on this node, and the time of its first event from `from` on.

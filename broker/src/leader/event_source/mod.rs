@@ -8,6 +8,7 @@ mod cursors;
 mod hub_events;
 mod kafka_lag;
 mod lag;
+mod read_pool;
 mod receivers;
 pub(super) mod trimming;
 
@@ -28,6 +29,7 @@ pub(crate) use cursors::{Cursor, Cursors};
 pub(crate) use hub_events::HubEvents;
 pub(super) use kafka_lag::find_kafka_position;
 pub(super) use lag::EventTimes;
+pub(crate) use read_pool::read_stored;
 pub(crate) use receivers::Receivers;
 
 /// Events that are at most this far from the end of the log are still in memory, so reading them does not block the thread.

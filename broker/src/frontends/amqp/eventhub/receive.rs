@@ -29,7 +29,6 @@ use ironhub_wire::amqp::{
     Attach, AttachReply, Connection, Error, LinkId, SendError, Symbol, condition,
 };
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::filter::start_position;
 use super::render::render;
@@ -38,7 +37,7 @@ use super::wake_flag::WakeFlag;
 use super::{missing, no_partition};
 use crate::clock;
 use crate::frontends::amqp::{address, errors, metrics};
-use crate::leader::event_source::{Cursor, EventSource, LAG_TIME, RECENT_EVENTS};
+use crate::leader::event_source::{Cursor, EventSource, LAG_TIME, RECENT_EVENTS, read_stored};
 use crate::router::Router;
 
 /// Size of the events in one read, encoded.
@@ -366,10 +365,10 @@ impl Receiver {
             return self.take(events);
         }
         let source = self.source.clone();
-        let local = spawn_blocking(move || source.read(partition, next, READ_BYTES));
+        let local = read_stored(move || source.read(partition, next, READ_BYTES));
         let source = self.source.clone();
         self.wait_in(State::Reading(Box::pin(async move {
-            match local.await.unwrap_or_else(|error| Err(HubError::Internal(error.to_string()))) {
+            match local.await {
                 Err(error) => {
                     let read = source.read_from_leader(partition, next, LEADER_READ_BYTES);
                     read.ok_or(error)?.await.map(|(events, log)| (events, Some(log)))
