@@ -67,7 +67,8 @@ class Cluster:
 
     def all_values(self):
         repository, _, tag = self.image.rpartition(":")
-        return [*self.values, "--set", f"image.repository={repository},image.tag={tag}"]
+        # No step depends on zones, and the test must also run on Kubernetes 1.34.
+        return [*self.values, "--set", f"image.repository={repository},image.tag={tag},allowUnknownZones=true"]
 
     def upgrade(self, *arguments, wait=True):
         self.helm(

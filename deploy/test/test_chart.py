@@ -52,6 +52,21 @@ def test_contradicting_values_are_refused(values):
     assert expected in " ".join(result.stderr.split()), result.stderr
 
 
+@pytest.mark.parametrize(
+    ("version", "values", "is_refused"),
+    [
+        ("1.34.3", "replicas=4", True),
+        ("v1.32.9-eks-113cf36", "replicas=9", True),
+        ("1.34.3", "replicas=3", False),
+        ("1.34.3", "replicas=4,allowUnknownZones=true", False),
+        ("v1.35.0-gke.100", "replicas=9", False),
+    ],
+)
+def test_more_than_three_nodes_need_their_zones(version, values, is_refused):
+    result = helm("template", "hub", CHART, "--kube-version", version, "--set", values)
+    assert (result.returncode != 0, "allowUnknownZones" in result.stderr) == (is_refused, is_refused), result.stderr
+
+
 def check_names(document):
     metadata = document["metadata"]
     assert len(metadata["name"]) <= 63, metadata["name"]

@@ -128,6 +128,10 @@ def test_units_are_valid_and_restricted(machine, arch):
     install(machine, arch)
     assert machine.run("systemd-analyze verify --man=no /usr/lib/systemd/system/ironhub* 2>&1") == ""
     machine.run("systemd-analyze security --threshold=20 ironhub")
+    # A hub that may not ask for the state of the clock would never believe its time server.
+    assert show(machine, "ProtectClock") == "no"
+    assert {"adjtimex", "clock_adjtime"} <= set(show(machine, "SystemCallFilter").split())
+    assert "cap_sys_time" not in show(machine, "CapabilityBoundingSet")
 
     # The first node of three must not block `systemctl start`, and with it the boot of its machine.
     machine.run(

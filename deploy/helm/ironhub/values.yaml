@@ -5,6 +5,10 @@ replicas: 3
 # Lower `replicas` even if the nodes that stay are in fewer than three zones, and the others are not. Kubernetes removes
 # the pods with the highest numbers, whatever their zones
 allowFewerZones: false
+# Run more than three nodes on Kubernetes before 1.35, which does not tell pods their zone. A partition can then have
+# two replicas in one zone, and stops when that zone fails. No risk in a cluster with one zone, or with the feature gate
+# `PodTopologyLabelsAdmission`
+allowUnknownZones: false
 # Host name that clients use, also in certificates and connection strings. Set it at the installation: a hub with
 # several nodes cannot change it. Empty: the name of the service inside the cluster, such as `hub.default.svc`
 hostname: ""

@@ -21,6 +21,7 @@ pub(super) fn list(hub: &ClusterStatus) -> Vec<String> {
     }
     let smallest = zones.iter().min_by_key(|(_, nodes)| nodes.len());
     match smallest.filter(|(_, smallest)| REPLICAS * smallest.len() != nodes) {
+        _ if zones.contains_key("") => warnings.push("nodes have no zone, so a partition can stop when one zone fails; if the hub spans several zones, start each node with --zone".into()),
         _ if zones.len() == 2 => warnings.push("the hub has two zones, and survives the loss of neither; add a third one".into()),
         Some((zone, _)) if zones.len() == REPLICAS => warnings.push(format!(
             "zone {zone:?} has the fewest nodes, so they store and replicate more than the others; give each zone the same number"

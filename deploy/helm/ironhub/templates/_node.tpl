@@ -6,7 +6,7 @@ not restart its first node. */}}
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: IRONHUB_NODE_ID
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-# Kubernetes copies this label from the host to the pod.
+# Kubernetes 1.35 and later copy this label from the host to the pod.
 - name: IRONHUB_ZONE
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
 - name: IRONHUB_HOST

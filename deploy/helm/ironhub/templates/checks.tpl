@@ -4,6 +4,9 @@
 {{- if not .image.repository -}}
 {{- fail "image.repository: required, because no image is published yet; build one with `docker build`, and push it to your registry" -}}
 {{- end -}}
+{{- if and (gt (int .replicas) 3) (not .allowUnknownZones) (semverCompare "<1.35.0-0" $.Capabilities.KubeVersion.Version) -}}
+{{- fail (printf "replicas: Kubernetes %s does not tell pods their zone, so with more than 3 nodes a partition can stop when one zone fails; use Kubernetes 1.35 or later, or set allowUnknownZones: true" $.Capabilities.KubeVersion.Version) -}}
+{{- end -}}
 {{- if and (not .persistence.enabled) (gt (int .replicas) 1) -}}
 {{- fail "persistence.enabled: must be true with several nodes, because a restarted node would lose its data" -}}
 {{- end -}}
