@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ironhub_domain::time::UnixMs;
@@ -35,6 +35,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct Quota {
     /// Bytes that each device may store; `u64::MAX` is unlimited.
     max: AtomicU64,
+    /// Whether it also depends on the free space.
+    is_automatic: AtomicBool,
     devices: Mutex<HashMap<Arc<str>, Arc<DeviceUsage>>>,
 }
 
@@ -60,11 +62,19 @@ struct Sums {
 
 impl Quota {
     pub(super) fn new() -> Self {
-        Self { max: AtomicU64::new(u64::MAX), devices: Mutex::default() }
+        Self {
+            max: AtomicU64::new(u64::MAX),
+            is_automatic: AtomicBool::new(false),
+            devices: Mutex::default(),
+        }
     }
 
     /// Changes the bytes that each device may store. `None` is unlimited. Stored files remain.
-    pub(super) fn set_max(&self, max: Option<u64>) {
+    ///
+    /// With `is_automatic`, a device may also not have more than half of the room that is left. Devices that upload much then
+    /// never fill the disk together, and one with few files can always upload.
+    pub(super) fn set_max(&self, max: Option<u64>, is_automatic: bool) {
+        self.is_automatic.store(is_automatic, Ordering::Relaxed);
         self.max.store(max.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -77,6 +87,12 @@ impl Quota {
     ) -> Result<Option<Charge>, BlobError> {
         let max = self.max.load(Ordering::Relaxed);
         let Some(device) = slot.device().filter(|_| max < u64::MAX) else { return Ok(None) };
+        let room = self
+            .is_automatic
+            .load(Ordering::Relaxed)
+            .then(|| upload.container.files().find_quorum_room());
+        // Without any room, the transfer fails with the error for a full disk.
+        let max = room.flatten().map_or(max, |room| max.min(room / 2));
         let usage = self.devices.lock().entry(device.clone()).or_default().clone();
         {
             let mut sums = usage.sums.lock();

@@ -125,9 +125,12 @@ fn azure(
     key: &Secret,
     outbound: &Outbound,
 ) -> anyhow::Result<RemoteStorage> {
-    // Azure has the account in the host name. Compatible services at another endpoint have it in the path.
+    // Azure has the account in the host name, in all its clouds. Emulators and other compatible services have it in the path.
     let (service, container_name) = match endpoint {
         None => (format!("https://{account}.blob.core.windows.net"), container.to_owned()),
+        Some(endpoint) if host(endpoint).starts_with(&format!("{account}.")) => {
+            (endpoint.to_owned(), container.to_owned())
+        }
         Some(endpoint) => (format!("{endpoint}/{account}"), format!("{account}/{container}")),
     };
     let secret = STANDARD.decode(&key.0).context("upload.key: must be an account key in base64")?;
@@ -286,6 +289,11 @@ mod tests {
         assert_eq!(there.host_name, "devstoreaccount1.blob.core.windows.net");
         assert_eq!(there.container_name, "files");
         assert_eq!(there.sas_token, here.sas_token);
+        for host in ["blob.core.usgovcloudapi.net", "z12.blob.storage.azure.net"] {
+            let host = format!("devstoreaccount1.{host}");
+            let other = target(&azure_storage(Some(&format!("https://{host}")))).await;
+            assert_eq!((other.host_name, &*other.container_name), (host, "files"));
+        }
     }
 
     #[tokio::test]

@@ -84,14 +84,14 @@ impl Storage {
     }
 
     /// Sets the limits of uploads in the hub's own storage: the quota of each device in bytes (0 is unlimited, `None` a
-    /// tenth of the file system), and the age in hours at which files are deleted (`None` keeps them).
+    /// tenth of the file system, or less if it is almost full), and the age in hours at which files are deleted (`None` keeps them).
     pub fn limit_uploads(&self, device_quota_bytes: Option<u64>, retention_hours: Option<u64>) {
         let device_bytes = match device_quota_bytes {
             Some(0) => None,
             Some(bytes) => Some(bytes),
             None => self.disk_bytes.map(|size| size / 10),
         };
-        self.service.quota.set_max(device_bytes);
+        self.service.quota.set_max(device_bytes, device_quota_bytes.is_none());
         *self.service.retention_ms.lock() =
             retention_hours.map(|hours| hours.saturating_mul(3_600_000));
     }

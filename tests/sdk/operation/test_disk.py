@@ -124,6 +124,22 @@ def upload(device):
     return refused
 
 
+@pytest.mark.one_node("the sizes are those of one copy")
+def test_devices_that_upload_much_leave_room_for_others(new_hub, small_disk):
+    hub = new_hub("--hub-partitions", "1", data=small_disk / "data").start()
+    fill(small_disk, leave=200 * MIB)
+
+    def store(device, name):
+        path = "/" + uploads.url(uploads.storage_info(device, name)).split("/", 3)[3]
+        headers = {"x-ms-blob-type": "BlockBlob"}
+        return hub.registry.request("PUT", path, bytes(MIB), headers, authorization="").status
+
+    for greedy in [hub.device(f"greedy-{number}") for number in range(4)]:
+        statuses = (store(greedy, f"file-{number}") for number in range(100))
+        assert next(status for status in statuses if status != 201) == 403
+    assert store(hub.device("modest"), "file") == 201
+
+
 def status_of(hub, *request):
     """Returns the status of a request, or None if the connection ends: in a hub of three nodes, another one tries to take
     over first."""

@@ -183,14 +183,21 @@ impl Files {
         self.count_nodes() > 1
     }
 
-    /// Checks whether a quorum of nodes can store this many more bytes. Nodes that have not reported count as empty.
+    /// Checks whether a quorum of nodes can store this many more bytes.
     pub(crate) fn check_room(&self, bytes: u64) -> Result<(), BlobError> {
-        let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
-        let own = self.room();
-        let rooms = self.rooms.lock();
-        let roomy =
-            rooms.iter().take(self.count_nodes() - 1).chain([&own]).filter(|room| **room >= bytes);
-        if roomy.count() < self.layout.load().quorum() { Err(BlobError::Full) } else { Ok(()) }
+        if self.find_quorum_room().is_some_and(|room| room >= bytes) {
+            Ok(())
+        } else {
+            Err(BlobError::Full)
+        }
+    }
+
+    /// The bytes that a quorum of nodes can still store, or `None` if it is too full. Nodes that have not reported count as empty.
+    pub(crate) fn find_quorum_room(&self) -> Option<u64> {
+        let mut rooms = vec![self.room()];
+        rooms.extend(self.rooms.lock().iter().take(self.count_nodes() - 1));
+        rooms.sort_unstable_by(|one, other| other.cmp(one));
+        u64::try_from(*rooms.get(self.layout.load().quorum() - 1)?).ok()
     }
 
     /// Creates a file without a name on this node, for a request body of at most `bytes`. It may use a part of the reserve,

@@ -57,7 +57,7 @@ async fn stalled_requests_do_not_block_lists_or_other_devices() {
 
 fn with_quota(bytes: u64) -> Endpoint {
     let endpoint = Endpoint::new();
-    endpoint.service.quota.set_max(Some(bytes));
+    endpoint.service.quota.set_max(Some(bytes), false);
     endpoint
 }
 
