@@ -213,7 +213,7 @@ impl ClockHistory {
     /// For how many milliseconds the hub was stopped since a run; `None` while the machine waits for the time.
     ///
     /// The clock may have shown several times until then, and several in this run. The two that fit best count, so one right
-    /// reading on each side is enough. In this run, only the most reliable source counts.
+    /// reading on each side is enough. In this run, only the most reliable source counts. Before it, a time server outdates all earlier readings.
     fn stopped_since(&self, run: u32) -> Option<u64> {
         if run >= self.latest().run {
             return Some(0);
@@ -224,6 +224,8 @@ impl ClockHistory {
             return None;
         }
         let earlier = &self.spans[..self.spans.partition_point(|span| span.run <= run).max(1)];
+        let confirmed = earlier.iter().rposition(|span| span.source == TimeSource::TimeServer);
+        let earlier = &earlier[confirmed.unwrap_or(0)..];
         let differences = current
             .iter()
             .filter(|span| span.source == best)

@@ -367,3 +367,18 @@ fn only_long_jumps_delay_jobs() {
         assert_eq!(hub.history.steady_now(), at(hub.time + jump), "{jump}");
     }
 }
+
+#[test]
+fn a_clock_that_was_once_ahead_does_not_hide_a_later_stop() {
+    let machine = |time, is_synchronized| MachineClock {
+        time: at(TODAY + time),
+        is_synchronized,
+        uptime_without_battery: None,
+    };
+    let mut history = ClockHistory::default();
+    history.start(machine(DAY, false));
+    history.correct(at(TODAY), TimeSource::TimeServer);
+    let (deadline, run) = (RunningMs(HOUR as u64), history.now().run);
+    history.start(machine(DAY, true));
+    assert_eq!(history.time_left(deadline, run), 0);
+}

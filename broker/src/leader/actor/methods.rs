@@ -36,6 +36,8 @@ pub(crate) struct Invocation {
     pub(crate) id: u64,
     /// The time of the first attempt, if that may have reached the session.
     pub(crate) first_attempt: Option<Instant>,
+    /// When this attempt has reached the leader.
+    pub(crate) received: Instant,
 }
 
 /// The open calls of a device and its modules. Allocated at the first call.
@@ -196,9 +198,16 @@ impl Calls {
     fn send(
         &mut self,
         session: &ActorSession,
-        Invocation { call, id, first_attempt }: Invocation,
+        Invocation { call, id, first_attempt, received }: Invocation,
         reply: Reply<PendingResponse>,
     ) -> Result<(), SlowSession> {
+        // After a pause of the process, the timer of the caller may not have fired yet.
+        let waited = received.elapsed();
+        if waited > call.connect_timeout.max(RESUME_TIME.max(REPAIR_TIME)) + call.response_timeout {
+            let waited_seconds = u32::try_from(waited.as_secs()).unwrap_or(u32::MAX);
+            let _ = reply.send(Err(HubError::MethodTimeout { waited_seconds }));
+            return Ok(());
+        }
         let (respond, response) = Reply::channel();
         // Checked before the call is sent, because a call whose caller has given up must not run.
         if reply.send(Ok(response)).is_err() {

@@ -250,7 +250,7 @@ impl Devices<'_> {
             tap.note("method", identity.module.as_ref(), &call.payload, call.name.clone());
             (tap, call.name.clone(), Instant::now())
         });
-        let invocation = Invocation { call, id, first_attempt };
+        let invocation = Invocation { call, id, first_attempt, received: Instant::now() };
         let answer = device.invoke_method(identity.module.clone(), invocation).await;
         if let Some((tap, name, start)) = watched {
             let (body, result) = match &answer {

@@ -1,5 +1,5 @@
 use std::ops::ControlFlow;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -9,6 +9,7 @@ use ironhub_domain::limits::METHODS_IN_FLIGHT_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 
 use crate::hub::test_hub::*;
+use crate::leader::actor::Invocation;
 use crate::leader::tests::run_with_hub;
 use ironhub_api::session::{CloseReason, Features};
 
@@ -31,6 +32,22 @@ fn call(name: &str, connect: u64, response: u64) -> MethodCall {
 
 fn answer(status: i32) -> MethodAnswer {
     MethodAnswer { status, payload: Bytes::from_static(b"{}") }
+}
+
+#[test]
+fn a_call_is_not_sent_after_a_pause_that_outlasts_its_caller() {
+    run_with_hub(async |hub| {
+        let client = hub.connect_for(METHODS).await;
+        let handle = hub.state.directory(&device().device).handle(&device().device).unwrap();
+        let received = Instant::now() - Duration::from_secs(10);
+        let late = Invocation { call: call("late", 0, 5), id: 1, first_attempt: None, received };
+        let result = handle.invoke_method(None, late).await;
+        assert!(matches!(result, Err(HubError::MethodTimeout { .. })), "{result:?}");
+        tokio::select! {
+            result = hub.leader.invoke_method(device(), call("next", 0, 30)) => panic!("{result:?}"),
+            request = client.method() => assert_eq!(request.name, "next"),
+        }
+    });
 }
 
 #[test]
