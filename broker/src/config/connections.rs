@@ -72,7 +72,9 @@ pub(super) fn merge(
 
 /// Number of files that connections can use: the open-file limit, minus the files that the hub itself needs.
 fn files() -> usize {
-    const FILES_RESERVED: u64 = 1024;
+    /// The database, segment files, outgoing requests and deleted files can use 928. Listeners, links and transfers need more.
+    const FILES_RESERVED_MIN: u64 = 1024;
+    const FILES_RESERVED_MAX: u64 = 4096;
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: getrlimit and setrlimit only access the struct passed to them.
     let files = unsafe {
@@ -87,5 +89,6 @@ fn files() -> usize {
             }
         }
     };
-    usize::try_from(files.saturating_sub(FILES_RESERVED).max(64)).unwrap_or(usize::MAX)
+    let reserved = (files / 8).clamp(FILES_RESERVED_MIN, FILES_RESERVED_MAX);
+    usize::try_from(files.saturating_sub(reserved).max(64)).unwrap_or(usize::MAX)
 }
