@@ -31,7 +31,7 @@ const REFUSED: &str = "ironhub.devices.refused";
 const REFUSED_RATIO: &str = "ironhub.devices.refused.ratio";
 const ROLLOUT_HALTED: &str = "ironhub.rollout.halted";
 const ROLLOUT_DEVICES: &str = "ironhub.rollout.devices";
-const LOSSES: &str = "ironhub.losses";
+const LOSSES: &str = "ironhub.losses.open";
 
 static SETS: Mutex<Vec<Weak<Mutex<String>>>> = Mutex::new(Vec::new());
 

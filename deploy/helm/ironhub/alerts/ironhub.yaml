@@ -198,13 +198,13 @@ groups:
           summary: The newest complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/backup-old.md
       - alert: IronhubWritesLost
-        expr: max by (job) (max_over_time(ironhub_losses{kind="writes"}[1m])) > 0
+        expr: max by (job) (max_over_time(ironhub_losses_open{kind="writes"}[1m])) > 0
         labels: {severity: critical}
         annotations:
           summary: The hub {{ $labels.job }} has lost writes that it had acknowledged
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/writes-lost.md
       - alert: IronhubEventsLost
-        expr: max by (job) (max_over_time(ironhub_losses{kind="events"}[1m])) > 0
+        expr: max by (job) (max_over_time(ironhub_losses_open{kind="events"}[1m])) > 0
         labels: {severity: warning}
         annotations:
           summary: Readers of {{ $labels.job }} have lost events
