@@ -10,14 +10,18 @@ use bytes::Bytes;
 use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::{Area, StateStore, StateTx, StorageError};
 use ironhub_cluster::{ApplyContext, ApplyError, StateMachine};
+use ironhub_domain::clock_history::{ClockHistory, MachineClock};
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::{GroupId, PartitionId};
+use ironhub_domain::ids::{DeviceId, GroupId, IdentityId, PartitionId};
 use ironhub_domain::partition::Command;
+use ironhub_domain::time::UnixMs;
 use parking_lot::Mutex;
 
+use super::backup::format::{BackupEntry, Decoder};
+use super::backup::restore::Restore;
 use super::members::identity::NodeFile;
 use super::process::storage;
-use crate::partition::{Partition, PartitionMachine, Watermarks};
+use crate::partition::{Partition, PartitionMachine, Watermarks, records};
 
 /// The hub of `tests/sdk/operation/save_release.py` has this many.
 const PARTITIONS: u32 = 2;
@@ -27,7 +31,7 @@ fn list_releases() -> Vec<PathBuf> {
     fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().path())
-        .filter(|path| path.is_dir())
+        .filter(|path| path.join("data.tar.gz").exists())
         .collect()
 }
 
@@ -97,6 +101,39 @@ async fn the_log_of_each_release_gives_the_bytes_that_the_release_has_stored() {
         assert_eq!(stored.iter().zip(&replayed).find(|(old, new)| old != new), None, "{release:?}");
         assert_eq!(stored.len(), replayed.len(), "{release:?}");
     }
+}
+
+/// An acceptance test cannot receive this message, because it has expired by now.
+#[tokio::test]
+async fn a_backup_of_format_2_keeps_the_expiry_of_messages_and_the_size_of_groups() {
+    let file = include_bytes!("../../../tests/released/format-2/hub.backup");
+    let mut backup = Decoder::new(lz4_flex::frame::FrameDecoder::new(&file[..])).unwrap();
+    let Some(BackupEntry::Header(header)) = backup.read().unwrap() else { panic!("no header") };
+    let dir = std::env::temp_dir().join(format!("ironhub-format-2-{}", std::process::id()));
+    let mut restore = Restore::begin(&dir, &header, false).unwrap();
+    while let Some(entry) = backup.read().unwrap() {
+        restore.apply(entry).unwrap();
+    }
+    restore.finish(UnixMs(header.created + 1000)).await.unwrap();
+    let (_log, store) = storage::open(&dir).unwrap();
+    let count = |id| records::count_documents(&*store, id, DocumentKind::Registration, "line");
+    assert_eq!(PartitionId::devices(PARTITIONS).map(|id| count(id).unwrap()).sum::<u64>(), 1);
+    let sensor = IdentityId::device(DeviceId::new("sensor").unwrap());
+    let entries = PartitionId::devices(PARTITIONS)
+        .flat_map(|id| records::c2d_queue(&*store, id, &sensor).unwrap().entries);
+    let [entry] = &Vec::from_iter(entries)[..] else { panic!("not one message") };
+    let left = entry.expires.0 - header.created;
+    for (stopped, running, is_held, is_deleted) in
+        [(left - 20_000, 0, false, false), (left + 20_000, 0, true, false), (0, left, true, true)]
+    {
+        let mut history = ClockHistory::from_json(header.clock.parse().unwrap()).unwrap();
+        let time = UnixMs(header.created + stopped);
+        history.start(MachineClock { time, is_synchronized: true, uptime_without_battery: None });
+        history.advance(running);
+        let found = (history.may_have_expired(entry), entry.has_expired(history.now()));
+        assert_eq!(found, (is_held, is_deleted), "stopped {stopped}, running {running}");
+    }
+    fs::remove_dir_all(dir).unwrap();
 }
 
 /// Each field and variant, with the name of its type.

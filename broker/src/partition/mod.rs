@@ -8,6 +8,7 @@
 pub(crate) mod backup;
 pub mod commands;
 mod event_batch;
+pub(crate) mod format_2;
 mod guarded_store;
 pub mod index;
 mod keys;

@@ -5,6 +5,7 @@ import os
 from pathlib import Path
 
 from enrollments import Enrollment
+from free_topics import TopicClient, create_account
 from hub import OneNodeHub
 from test_backup import fill
 from test_loadtest import access, measure
@@ -17,7 +18,10 @@ def test_fill_a_hub(tmp_path):
     hub = OneNodeHub(folder / "data", folder / "hub.log", "--hub-partitions", "2").start()
     try:
         fill(hub, tmp_path).add_module("filter")
-        Enrollment(hub, group=True).device().register()
+        Enrollment(hub, "line", group=True).device().register()
+        with TopicClient(hub, create_account(hub, "home", "home/#"), "panel", clean=False, version=3) as client:
+            client.subscribe("home/#")
+            client.publish("home/door", "open", retain=True)
         hub.registry.delete(hub.device("deleted").id)
         cli(hub, "configuration", "create", "all", "--where", "*", "--desired", '{"rate": 1}')
         job = {"jobId": "j", "type": "scheduleUpdateTwin", "queryCondition": "*", "updateTwin": {"tags": {"job": 1}}}
@@ -37,5 +41,6 @@ def test_fill_a_hub(tmp_path):
         )
         measure("run", *load, *access(hub, "load-"), "--create", "--duration", 1)
         (folder / "answers.json").write_text(json.dumps(read_answers(hub)) + "\n")
+        cli(hub, "backup", "create", str(folder / "hub.backup"))
     finally:
         hub.kill()

@@ -1,22 +1,28 @@
-"""This program opens the data of each release in tests/released."""
+"""This program opens the data and restores the backup of each release in tests/released."""
 
 import json
+import os
+import subprocess
 import tarfile
 from pathlib import Path
 
 import pytest
 
 import eventhub
+from free_topics import TopicClient
 from test_backup import container
 from transfers import cli
 from uploads import CONTENT
-from waiting import until
+from waiting import LIMIT, until
 
 pytestmark = pytest.mark.one_node("the data belongs to a single node")
 RELEASES = sorted(file.parent for file in (Path(__file__).parents[2] / "released").glob("*/data.tar.gz"))
+BACKUPS = sorted(file.parent for file in (Path(__file__).parents[2] / "released").glob("*/hub.backup"))
 PATHS = ["/devices", "/devices/sensor/modules", "/policies", "/consumerGroups", "/routing", "/jobs/v2/j"]
 # These depend on the time of the test.
 CHANGING = {"cloudToDeviceMessageCount", "lastActivityTime"}
+# A restore raises these, so that no number is issued twice.
+RAISED = {"etag", "version", "$version", "$lastUpdatedVersion"}
 
 
 def read_answers(hub):
@@ -29,16 +35,23 @@ def read_answers(hub):
     return answers
 
 
-def assert_contains(new, old, path=""):
+def assert_contains(new, old, path="", ignored=CHANGING):
     """Later versions may add members."""
     if isinstance(old, dict):
-        for name in old.keys() - CHANGING:
-            assert_contains(new[name], old[name], f"{path}.{name}")
+        for name in old.keys() - ignored:
+            assert_contains(new[name], old[name], f"{path}.{name}", ignored)
     elif isinstance(old, list):
         for pair in zip(new, old, strict=True):
-            assert_contains(*pair, path)
+            assert_contains(*pair, path, ignored)
     else:
         assert new == old, path
+
+
+def check_topics(hub, release):
+    if release.name not in ("format-2", "0.1.0"):
+        with TopicClient(hub, "home") as client:
+            client.subscribe("home/#")
+            assert client.messages.get(timeout=LIMIT).payload == b"open"
 
 
 def unpack(release, folder):
@@ -61,6 +74,29 @@ def test_the_data_opens_and_the_node_finalizes_by_itself(new_hub, tmp_path, rele
     assert container(hub, "firmware").download_blob("image").readall() == CONTENT
     until(lambda: len(set(read_versions(hub))) == 1, "the finalization")
     eventhub.send(hub.device("new"), 1)
+    check_topics(hub, release)
+
+
+@pytest.mark.parametrize("release", BACKUPS, ids=lambda release: release.name)
+def test_the_backup_is_restored_whole(new_hub, tmp_path, release):
+    restore = ["backup", "restore", release / "hub.backup", "--data-dir", tmp_path / "restored"]
+    subprocess.run([os.environ["IRONHUB_BIN"], *restore], check=True)
+    hub = new_hub(data=tmp_path / "restored").start()
+    # The backup of 0.1.0 is that of another hub than its data.
+    answers = json.loads(sorted(release.glob("*answers.json"))[-1].read_text())
+    assert_contains(read_answers(hub), answers, ignored=CHANGING | RAISED)
+    assert container(hub, "firmware").download_blob("image").readall() == CONTENT
+    until(lambda: len(set(read_versions(hub))) == 1, "the finalization")
+    eventhub.send(hub.device("new"), 1)
+    check_topics(hub, release)
+
+
+def test_the_refusal_of_format_2_names_the_way_through_a_backup(new_hub, tmp_path):
+    (tmp_path / "old").mkdir()
+    (tmp_path / "old" / "node.json").write_text('{"format": 2, "node_id": 1, "partitions": 4}')
+    hub = new_hub(data=tmp_path / "old")
+    assert hub.start(wait=False).process.wait(60) == 1
+    assert "ironhub backup create" in hub.tail() and "ironhub backup restore" in hub.tail()
 
 
 @pytest.mark.parametrize("release", RELEASES[:1], ids=lambda release: release.name)

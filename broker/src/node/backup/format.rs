@@ -16,7 +16,11 @@ use ironhub_api::{choice, message, wire};
 use ironhub_domain::blob::FileId;
 use ring::digest::{self, SHA256, SHA256_OUTPUT_LEN};
 
+use crate::partition::format_2::{self, RecordConverter};
+
 const MAGIC: &[u8; 17] = b"ironhub backup 2\n";
+/// A backup of the data format 2. It has the same frames and entries, but its content needs [`format_2`].
+const FORMAT_2_MAGIC: &[u8; 17] = b"ironhub backup 1\n";
 /// Size at which a writer ends an entry with rows or files.
 pub(super) const ENTRY_BYTES: usize = 1 << 20;
 /// Maximum size of an entry. It is much larger than [`ENTRY_BYTES`] and the largest event row together.
@@ -92,16 +96,22 @@ message!(Header {
 message!(FilePart { 1 id, 2 content });
 message!(Missing {  2 file, 3 reason });
 
-/// The checksum of the previous frame.
-#[derive(Default)]
-struct Chain(Option<digest::Digest>);
+/// The checksum of the previous frame, or the first line of the backup.
+struct Chain(Vec<u8>);
+
+impl Default for Chain {
+    fn default() -> Self {
+        Self(MAGIC.into())
+    }
+}
 
 impl Chain {
     fn advance(&mut self, entry: &[u8]) -> &[u8] {
         let mut context = digest::Context::new(&SHA256);
-        context.update(self.0.as_ref().map_or(MAGIC, AsRef::as_ref));
+        context.update(&self.0);
         context.update(entry);
-        (*self.0.insert(context.finish())).as_ref()
+        self.0 = context.finish().as_ref().into();
+        &self.0
     }
 }
 
@@ -111,7 +121,7 @@ pub(super) struct Encoder(Chain);
 
 impl Encoder {
     pub(super) fn encode(&mut self, entry: &BackupEntry) -> Bytes {
-        let magic: &[u8] = if self.0.0.is_none() { MAGIC } else { &[] };
+        let magic: &[u8] = if self.0.0 == MAGIC { MAGIC } else { &[] };
         let entry = wire::encode(entry);
         let length = (entry.len() as u32).to_be_bytes();
         [magic, &length, &entry, self.0.advance(&entry)].concat().into()
@@ -122,14 +132,19 @@ impl Encoder {
 pub struct Decoder<R> {
     source: R,
     chain: Chain,
+    converter: Option<RecordConverter>,
 }
 
 impl<R: Read> Decoder<R> {
     pub fn new(mut source: R) -> anyhow::Result<Self> {
         let mut magic = [0; MAGIC.len()];
         source.read_exact(&mut magic).map_err(explain)?;
-        ensure!(magic == *MAGIC, "this is not a backup of Ironhub, or another version made it");
-        Ok(Self { source, chain: Chain::default() })
+        let converter = (magic == *FORMAT_2_MAGIC).then(RecordConverter::default);
+        ensure!(
+            magic == *MAGIC || converter.is_some(),
+            "this is not a backup of Ironhub, or a newer version made it"
+        );
+        Ok(Self { source, chain: Chain(magic.into()), converter })
     }
 
     /// Returns `None` instead of [`BackupEntry::End`], after it has checked that nothing follows.
@@ -145,8 +160,19 @@ impl<R: Read> Decoder<R> {
         match wire::decode(frame.into()).context("the backup needs a newer version of ironhub")? {
             BackupEntry::End if self.source.read(&mut [0]).map_err(explain)? == 0 => Ok(None),
             BackupEntry::End => bail!("the backup is damaged: data follows its end"),
-            entry => Ok(Some(entry)),
+            entry => self.convert(entry).context("the backup is damaged").map(Some),
         }
+    }
+
+    fn convert(&mut self, mut entry: BackupEntry) -> anyhow::Result<BackupEntry> {
+        match (&mut self.converter, &mut entry) {
+            (Some(_), BackupEntry::Header(Header { clock, created, .. })) => {
+                *clock = format_2::convert_clock(clock, *created)?;
+            }
+            (Some(converter), BackupEntry::Records { rows }) => converter.convert(rows)?,
+            _ => {}
+        }
+        Ok(entry)
     }
 }
 

@@ -159,6 +159,12 @@ impl NodeFile {
                     Err(error) => anyhow::Error::new(error)
                         .context(format!("{} is damaged; restore the file", path.display())),
                 },
+                Ok(Header { format: 2, .. }) => anyhow::bail!(
+                    "the data directory {} has format 2, which this version of ironhub reads only through a backup. Start the \
+                     program that has created it, and run its `ironhub backup create`. Then run `ironhub backup restore` of this \
+                     version",
+                    dir.display()
+                ),
                 Ok(Header { format, .. }) => anyhow::bail!(
                     "the data directory {} has format {format}, but this version of ironhub supports only format {FORMAT}. Use \
                      the version that has created it, or choose an empty directory with --data-dir",
