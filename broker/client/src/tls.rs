@@ -105,8 +105,8 @@ impl Connector for HttpsListener {
     }
 }
 
-/// Reads the certificate authorities. `alpn` can be empty.
-pub fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, ClientError> {
+/// Reads the certificate authorities of the file and of the system.
+pub fn read_roots(trust: &Trust) -> Result<RootCertStore, ClientError> {
     let mut roots = RootCertStore::empty();
     if let Some(path) = &trust.ca_file {
         let added = add_pem(&mut roots, path)
@@ -126,6 +126,12 @@ pub fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, Clie
     if roots.is_empty() {
         return Err(ClientError::NoTrust);
     }
+    Ok(roots)
+}
+
+/// Reads the certificate authorities. `alpn` can be empty.
+pub fn client_config(trust: &Trust, alpn: &[&[u8]]) -> Result<ClientConfig, ClientError> {
+    let roots = read_roots(trust)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

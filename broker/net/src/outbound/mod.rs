@@ -10,6 +10,7 @@ mod networks;
 mod objects;
 #[cfg(feature = "cloud-storage")]
 mod progress;
+mod verifier;
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -19,7 +20,7 @@ use std::time::Duration;
 
 use hyper::Uri;
 use ironhub_client::http::{Connector, HttpError};
-use ironhub_client::tls::client_config;
+use ironhub_client::tls::{client_config, read_roots};
 use ironhub_client::{ClientError, Stream, Trust};
 use rustls::pki_types::ServerName;
 use rustls::{CertificateError, ClientConfig};
@@ -30,6 +31,7 @@ use tokio_rustls::TlsConnector;
 pub use networks::{InvalidNetwork, Networks};
 #[cfg(feature = "cloud-storage")]
 pub use objects::ObjectClient;
+use verifier::Verifier;
 
 /// The header `User-Agent` of outbound requests.
 pub const USER_AGENT_VALUE: &str = concat!("ironhub/", env!("CARGO_PKG_VERSION"));
@@ -47,6 +49,8 @@ pub struct Outbound {
     connect_time: Option<Duration>,
     /// Without a file of authorities, it is set by the first use of TLS.
     tls: Arc<OnceLock<Arc<ClientConfig>>>,
+    /// Set with a file of authorities.
+    verifier: Option<Arc<Verifier>>,
 }
 
 /// Why an outbound request has failed. It never contains the URL, which can have a token.
@@ -68,10 +72,18 @@ pub enum OutboundError {
     },
     /// The certificate of the server has an unknown issuer.
     #[error(
-        "{host}: its certificate is not signed by a trusted authority; to trust a private one, set --outbound-ca-file \
-         (outbound.ca_file)"
+        "{host}: its certificate is not signed by a trusted authority; to trust a private one or the certificate itself, set \
+         --outbound-ca-file (outbound.ca_file)"
     )]
     Untrusted {
+        /// The host in the URL.
+        host: String,
+    },
+    /// The certificate of the server is for another host.
+    #[error(
+        "{host}: its certificate is not valid for name {host:?}; use a host name that the certificate has"
+    )]
+    OtherName {
         /// The host in the URL.
         host: String,
     },
@@ -89,16 +101,27 @@ pub enum OutboundError {
 }
 
 impl OutboundError {
-    /// Returns `Untrusted` if that is the cause of a failed TLS handshake.
+    /// Returns `Untrusted` or `OtherName` if that is the cause of a failed TLS handshake.
     pub fn find_distrust(host: &str, error: &io::Error) -> Option<Self> {
-        // The authorities of two hubs can have the same name. Then the signature is wrong.
-        let is_untrusted = matches!(
-            error.get_ref()?.downcast_ref()?,
-            rustls::Error::InvalidCertificate(
-                CertificateError::UnknownIssuer | CertificateError::BadSignature
+        let rustls::Error::InvalidCertificate(cause) = error.get_ref()?.downcast_ref()? else {
+            return None;
+        };
+        let host = host.to_owned();
+        match cause {
+            // The authorities of two hubs can have the same name. Then the signature is wrong.
+            CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+                Some(Self::Untrusted { host })
+            }
+            CertificateError::Other(other) => matches!(
+                other.0.downcast_ref(),
+                Some(webpki::Error::CaUsedAsEndEntity | webpki::Error::UnsupportedCertVersion)
             )
-        );
-        is_untrusted.then(|| Self::Untrusted { host: host.to_owned() })
+            .then_some(Self::Untrusted { host }),
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+                Some(Self::OtherName { host })
+            }
+            _ => None,
+        }
     }
 
     fn io(host: &str, source: io::Error) -> Self {
@@ -109,11 +132,13 @@ impl OutboundError {
 impl Outbound {
     /// Reads the additional certificate authorities, a PEM file.
     pub fn new(networks: Networks, ca_file: Option<PathBuf>) -> Result<Self, ClientError> {
-        let tls = match ca_file {
-            Some(_) => OnceLock::from(Arc::new(client_config(&Trust { ca_file }, ALPN)?)),
-            None => OnceLock::new(),
-        };
-        Ok(Self { networks, connect_time: None, tls: Arc::new(tls) })
+        let Some(file) = ca_file else { return Ok(Self { networks, ..Self::default() }) };
+        let trust = Trust { ca_file: Some(file.clone()) };
+        let verifier = Arc::new(Verifier::new(&file, read_roots(&trust)?));
+        let mut config = client_config(&trust, ALPN)?;
+        config.dangerous().set_certificate_verifier(verifier.clone());
+        let tls = Arc::new(OnceLock::from(Arc::new(config)));
+        Ok(Self { networks, connect_time: None, tls, verifier: Some(verifier) })
     }
 
     /// Returns the same certificate authorities without a limit on addresses, for servers that the hub's own settings
@@ -170,6 +195,13 @@ impl Outbound {
         let config = client_config(&Trust::default(), ALPN)
             .map_err(|_| OutboundError::Untrusted { host: host.to_owned() })?;
         Ok(self.tls.get_or_init(|| Arc::new(config)))
+    }
+
+    /// Lets `config` accept any host name in a certificate for which the file of authorities vouches.
+    pub fn ignore_private_names(&self, config: &mut ClientConfig) {
+        if let Some(verifier) = &self.verifier {
+            config.dangerous().set_certificate_verifier(Arc::new(verifier.without_names()));
+        }
     }
 
     async fn start_tls(

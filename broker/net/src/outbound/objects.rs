@@ -86,9 +86,10 @@ fn classify(error: OutboundError) -> HttpError {
         OutboundError::Url
         | OutboundError::Refused { .. }
         | OutboundError::Http(http::HttpError::TooLong(_)) => HttpErrorKind::Unknown,
-        OutboundError::Untrusted { .. } | OutboundError::Io { .. } | OutboundError::Http(_) => {
-            HttpErrorKind::Request
-        }
+        OutboundError::Untrusted { .. }
+        | OutboundError::OtherName { .. }
+        | OutboundError::Io { .. }
+        | OutboundError::Http(_) => HttpErrorKind::Request,
     };
     HttpError::new(kind, error)
 }
