@@ -55,6 +55,11 @@ def test_token_for_one_log_cannot_change_the_groups_of_another(hub):
     assert client.commit("pager", 0) == 0
     assert client.commit("billing", 0) == KafkaError.GROUP_AUTHORIZATION_FAILED
 
+    # Nor can it take the name of a group that the consumers of another log need.
+    other = Kafka.connect(hub, with_token(hub, "localhost/messages/events"))
+    assert other.commit("pager", 0, "events") == client.commit("pager", 0, "alarms") == 0
+    assert (other.get_commit("pager"), client.get_commit("pager")) == ((0, "events"), (0, "alarms"))
+
 
 async def test_wrong_credentials_are_refused_with_a_reason(hub, device):
     policy = await create_policy(hub, "registry-only", "RegistryRead")

@@ -75,21 +75,47 @@ impl Session<'_> {
         Leader: Answer<R>,
     {
         check_name(name).map_err(translate)?;
-        self.check_group(name).await?;
-        self.call_coordinator(request(name.into())).await?.map_err(translate)
+        let name = self.find_group(name).await?;
+        self.call_coordinator(request(name)).await?.map_err(translate)
     }
 
-    async fn check_group(&self, name: &str) -> Result<(), ResponseError> {
-        if !self.access.is_unrestricted()
-            && let Ok(group) = self.call_coordinator(GetGroup { group: name.into() }).await?
-            && group.logs().iter().any(|log| {
-                self.context.events.has_log(log.0)
-                    && self.list_topics().all(|topic| topic.log() != log.0)
-            })
-        {
-            return Err(ResponseError::GroupAuthorizationFailed);
+    /// The name under which the hub stores a group of this client. A token for one event log creates its groups as `NAME@LOG`, so that it
+    /// cannot take the names that the consumers of other logs need.
+    async fn find_group(&self, name: &str) -> Result<String, ResponseError> {
+        let Some(suffix) = self.find_group_suffix() else { return Ok(name.into()) };
+        let own = format!("{name}{suffix}");
+        if let Ok(group) = self.call_coordinator(GetGroup { group: own.clone() }).await? {
+            return self
+                .may_use(&group)
+                .then_some(own)
+                .ok_or(ResponseError::GroupAuthorizationFailed);
         }
-        Ok(())
+        match self.call_coordinator(GetGroup { group: name.into() }).await? {
+            Ok(group) if !self.may_use(&group) => Err(ResponseError::GroupAuthorizationFailed),
+            Ok(group) if !group.logs().is_empty() => Ok(name.into()),
+            _ if self.context.router.cluster_version() < ClusterVersion::V0_3 => Ok(name.into()),
+            _ => Ok(own),
+        }
+    }
+
+    /// `None` for a client that may use all groups.
+    fn find_group_suffix(&self) -> Option<String> {
+        (!self.access.is_unrestricted()).then(|| {
+            let topic = self.list_topics().next();
+            format!("@{}", topic.as_ref().map_or("", |topic| topic.entity_name()))
+        })
+    }
+
+    async fn may_list(&self, name: &str) -> bool {
+        self.access.is_unrestricted()
+            || matches!(self.call_coordinator(GetGroup { group: name.into() }).await, Ok(Ok(group)) if self.may_use(&group))
+    }
+
+    fn may_use(&self, group: &GroupRecord) -> bool {
+        group.logs().iter().all(|log| {
+            !self.context.events.has_log(log.0)
+                || self.list_topics().any(|topic| topic.log() == log.0)
+        })
     }
 
     pub(super) fn find_coordinator(
@@ -298,13 +324,15 @@ impl Session<'_> {
             });
         let all = self.call_coordinator(ListGroups {}).await;
         let mut response = ListGroupsResponse::default().with_error_code(code(&all));
+        let suffix = self.find_group_suffix().unwrap_or_default();
         for group in all.unwrap_or_default() {
             if (states.is_empty() || states.contains(&group.phase.name().to_lowercase()))
                 && (types.is_empty() || types.contains(GROUP_TYPE))
-                && self.check_group(&group.name).await.is_ok()
+                && self.may_list(&group.name).await
             {
+                let name = group.name.strip_suffix(&suffix).unwrap_or(&group.name).to_owned();
                 let listed = ListedGroup::default()
-                    .with_group_id(GroupId(group.name.into()))
+                    .with_group_id(GroupId(name.into()))
                     .with_protocol_type(group.protocol_type.into());
                 response.groups.push(
                     listed
