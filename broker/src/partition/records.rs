@@ -26,7 +26,8 @@ pub use blobs::{
     file_lengths, has_files, lease_clock, staged_block, staged_blocks, visit_blobs, visit_stagings,
 };
 pub use c2d::{
-    c2d_due, c2d_message, c2d_queue, count_c2d_queued, deleted_notices, notices, session, uploads,
+    c2d_due, c2d_message, c2d_queue, count_c2d_queued, crowds_notices, deleted_notices, notices,
+    session, uploads,
 };
 pub use document::{count_documents, cursor, document, document_in, documents, visit_documents};
 pub use ids::{has_similar_configuration, has_similar_id};

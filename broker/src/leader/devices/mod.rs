@@ -18,13 +18,16 @@ use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::limits::UPLOADS_MAX;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
 use ironhub_domain::registry::IfMatch;
+use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::TwinUpdate;
 use ironhub_domain::upload::{UploadResult, UploadTicket};
 
 use super::Leader;
 use super::dispatch::calls::confirm_lead;
+use crate::clock;
 use crate::leader::actor::{D2cReply, Invocation};
 use crate::leader::dispatch::calls::HANDOVER_TIME;
+use crate::partition::records;
 
 /// Interval between checks whether a session has attached.
 const SESSION_CHECK: Duration = Duration::from_millis(10);
@@ -99,6 +102,15 @@ impl Devices<'_> {
         ticket: UploadTicket,
     ) -> Result<(), HubError> {
         let actor = self.leader.existing_actor(device)?;
+        let settings = self.leader.facts().settings.load_full();
+        let expired =
+            UnixMs(clock::now().0.saturating_sub(settings.file_notifications.ttl_seconds * 1000));
+        let context = self.leader.state.context(device);
+        if settings.upload_notifications
+            && context.read(|store, id| records::crowds_notices(store, id, device, expired))?
+        {
+            return Err(HubError::Busy);
+        }
         let open = || {
             let ticket = ticket.clone();
             actor.ask(|actor, reply, _| actor.open_upload(ticket, reply))

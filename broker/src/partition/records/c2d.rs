@@ -6,8 +6,9 @@ use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::c2d::{C2dMessage, Queue};
 use ironhub_domain::device::StoredSession;
 use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{Notice, NoticeKind};
-use ironhub_domain::time::RunningMs;
+use ironhub_domain::time::{RunningMs, UnixMs};
 use ironhub_domain::upload::UploadTicket;
 
 use crate::partition::keys::{KeyRange, c2d as keys};
@@ -108,6 +109,33 @@ pub fn notices(
             keys::sequence_of(key).ok_or_else(|| damage_error("key of a notice", "too short"))?;
         Ok(Some((sequence, decode(value)?)))
     })
+}
+
+/// Whether a device must wait with its next upload, so that it pushes no notifications of others out of the queue: half of the
+/// queue is newer than `expired`, and the device has a large part of its end.
+pub fn crowds_notices(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    device: &DeviceId,
+    expired: UnixMs,
+) -> Result<bool, StorageError> {
+    const NEWEST: u64 = 200;
+    const OWN_MAX: usize = 20;
+    let kind = NoticeKind::FileUpload;
+    let counters = store.read(&keys::notice_counters(partition, kind))?.unwrap_or_default();
+    if counters.count < NOTICES_MAX / 2 {
+        return Ok(false);
+    }
+    let read =
+        |back: u64, max| notices(store, partition, kind, counters.next.saturating_sub(back), max);
+    if read(NOTICES_MAX / 2, 1)?.first().is_none_or(|(_, notice)| notice.at() < expired) {
+        return Ok(false);
+    }
+    let newest = read(NEWEST, NEWEST as usize)?.into_iter();
+    let own = newest.filter(
+        |(_, notice)| matches!(notice, Notice::FileUpload { device: own, .. } if own == device),
+    );
+    Ok(own.count() > OWN_MAX)
 }
 
 /// Returns those of the sequence numbers that have no notice.

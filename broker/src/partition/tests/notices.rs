@@ -130,6 +130,39 @@ fn file_upload_notifications_have_a_separate_queue() {
 }
 
 #[test]
+fn a_device_that_fills_the_queue_of_file_notifications_must_wait_until_they_expire() {
+    let store = MemoryStore::new();
+    let mut logs = Logs::default();
+    let mut push = |device: &str, count| {
+        let mut tx = StateTx::new(&store, PARTITION.group());
+        let mut transaction = Transaction {
+            partition: PARTITION,
+            logs: &mut logs,
+            files: &mut Vec::new(),
+            tx: &mut tx,
+        };
+        let (at, text) = (UnixMs(1000), String::new);
+        let notice = Notice::FileUpload {
+            device: id(device),
+            blob_uri: text(),
+            blob_name: text(),
+            last_updated: at,
+            bytes: 1,
+            at,
+        };
+        (0..count).for_each(|_| transaction.push_notice(&notice).unwrap());
+        store.write(&tx.into_changes()).unwrap();
+    };
+    let waits = |device, expired| {
+        records::crowds_notices(&store, PARTITION, &id(device), UnixMs(expired)).unwrap()
+    };
+    push("noisy", NOTICES_MAX / 2 - 1);
+    assert!(!waits("noisy", 0));
+    push("quiet", 3);
+    assert_eq!([waits("noisy", 0), waits("quiet", 0), waits("noisy", 1001)], [true, false, false]);
+}
+
+#[test]
 fn if_there_are_too_many_notices_the_oldest_are_deleted() {
     let store = MemoryStore::new();
     let notice = |number: u64| Notice::Feedback {
