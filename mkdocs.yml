@@ -86,6 +86,7 @@ nav:
           - operations/runbooks/clock-unconfirmed.md
           - operations/runbooks/connections-refused.md
           - operations/runbooks/consumer-behind.md
+          - operations/runbooks/dead-letters.md
           - operations/runbooks/devices-rate-limited.md
           - operations/runbooks/disk-almost-full.md
           - operations/runbooks/disk-slow.md
@@ -93,6 +94,7 @@ nav:
           - operations/runbooks/endpoint-failing.md
           - operations/runbooks/endpoint-paused.md
           - operations/runbooks/events-lost.md
+          - operations/runbooks/events-overdue.md
           - operations/runbooks/files-damaged.md
           - operations/runbooks/files-lost.md
           - operations/runbooks/files-missing.md
@@ -126,6 +128,7 @@ nav:
       - reference/settings.md
       - reference/metrics.md
       - reference/limits.md
+      - reference/guarantees.md
       - reference/compatibility.md
       - reference/mqtt-conformance.md
       - reference/known-issues.md

@@ -2,6 +2,7 @@
 
 use ironhub_domain::event::{AppProperty, D2cMessage};
 use ironhub_domain::limits::MESSAGE_ID_CHARS_MAX;
+use ironhub_domain::topics::TopicMessage;
 use ironhub_wire::mqtt::properties::{Properties, Property, Value};
 
 /// Correlation data becomes the correlation id if it is a text that fits, and otherwise a property with hexadecimal digits.
@@ -32,4 +33,11 @@ pub(crate) fn add(properties: Properties<'_>, message: &mut D2cMessage) {
             _ => {}
         }
     }
+}
+
+/// The form in which routes see a message of a free topic.
+pub(crate) fn to_routed(message: &TopicMessage, client_id: &str) -> D2cMessage {
+    let mut routed = D2cMessage::default();
+    add(Properties::from_forwarded(&message.properties), &mut routed);
+    message.to_routed(client_id, routed)
 }

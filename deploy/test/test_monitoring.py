@@ -273,6 +273,8 @@ FIRING = [
             ('ironhub_routing_delivered_total{endpoint="a"}', "5x60", "0+60x60"),
         ],
     ),
+    ("IronhubEventsOverdue", [('ironhub_events_overdue{reader="db"}', "9x60", "0x60")]),
+    ("IronhubDeadLetters", [('ironhub_routing_dead_letters{endpoint="db"}', "9x60", "0x60")]),
     ("IronhubMessagesDropped", [('ironhub_routing_dropped_total{endpoint="a"}', "0+6x60", "0x60")]),
     (
         "IronhubTopicMessagesDropped",

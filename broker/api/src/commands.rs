@@ -29,6 +29,7 @@ const DELETE_BLOB: u8 = 0x61;
 const PUT_DOCUMENT: u8 = 0x18;
 /// A [`Command::PutDocument`] that a nearly full disk must accept. Without the running time in the list of nodes, no data expires.
 /// Without the layout, a split cannot end. Without their groups, Kafka consumers cannot read the events before these expire.
+/// Unread events are deleted only after their loss is stored.
 const PUT_ESSENTIAL_DOCUMENT: u8 = 0x62;
 
 choice!(Command {
@@ -36,6 +37,7 @@ choice!(Command {
     0x04 DeleteStream(stream),
     0x05 MoveCursor { 1 stream, 2 sequence },
     0x06 SetEventTime { 1 stream, 2 time },
+    0x07 StartStream { 1 stream, 2 time },
     0x08 PutDevice(..put),
     0x09 DeleteDevice { 1 id, 2 precondition },
     0x10 PutHub(..hub),
@@ -202,7 +204,11 @@ pub fn encode(command: &Command) -> Bytes {
             encode_variant(DELETE_BLOB.into(), command)
         }
         Command::PutDocument {
-            kind: DocumentKind::Cluster | DocumentKind::Layout | DocumentKind::KafkaGroup,
+            kind:
+                DocumentKind::Cluster
+                | DocumentKind::Layout
+                | DocumentKind::KafkaGroup
+                | DocumentKind::Loss,
             ..
         } => encode_variant(PUT_ESSENTIAL_DOCUMENT.into(), command),
         _ => encode_variant(command.variant(), command),

@@ -39,6 +39,9 @@ Read its dead letters, and send them again:
   ironhub endpoint dead-letters notify
   ironhub endpoint redeliver notify
 
+Or give them up:
+  ironhub endpoint discard notify
+
 Create a route to an endpoint: ironhub route create --help";
 
 #[derive(Clone, Debug, Subcommand)]
@@ -93,7 +96,7 @@ Generate a secret, with which the server verifies the requests (Standard Webhook
 Authenticate with a token:
   ironhub endpoint create webhook notify --url https://example.test/iot --header \"Authorization=Bearer $TOKEN\"
 
-Send undeliverable messages to another endpoint:
+Send dead letters to an event log that a back end can read:
   ironhub endpoint create event-log dead
   ironhub endpoint create webhook notify --url https://example.test/iot --dead-letters dead";
 
@@ -173,7 +176,7 @@ pub struct WebhookSettings {
     /// Timeout of a request [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_seconds)]
     pub timeout: Option<u64>,
-    /// Maximum number of delivery attempts; 0 retries until the retention time ends [default: 0]
+    /// Maximum number of delivery attempts; 0 retries without a limit [default: 0]
     #[arg(long, value_name = "N")]
     pub attempts: Option<u64>,
     /// Delay before the first retry; doubled for each further retry [default: 1s]
@@ -182,7 +185,7 @@ pub struct WebhookSettings {
     /// Maximum delay between retries [default: 3m]
     #[arg(long, alias = "pause-max", value_name = "DURATION", value_parser = parse_seconds)]
     pub max_retry_delay: Option<u64>,
-    /// Endpoint for undeliverable messages [default: drop them, or ENDPOINT-dead-letters for PostgreSQL]
+    /// Endpoint for undeliverable messages [default: a webhook keeps them itself, PostgreSQL uses ENDPOINT-dead-letters]
     #[arg(long, value_name = "NAME")]
     pub dead_letters: Option<String>,
 }
@@ -300,7 +303,12 @@ async fn list(args: &ListArgs) -> Result<(), CommandError> {
 fn row(ListedEndpoint { name, kind, destination, health, .. }: &ListedEndpoint) -> Vec<String> {
     let mut row = vec![name.clone(), (*kind).into(), describe_health(health)];
     row.extend(
-        [health.backlog, health.dead_lettered, health.dropped].map(|count| count.to_string()),
+        [
+            health.backlog,
+            health.waiting_dead_letters.unwrap_or(health.dead_lettered),
+            health.dropped,
+        ]
+        .map(|count| count.to_string()),
     );
     row.push(destination.clone());
     if health.health_status != HealthStatus::Healthy {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use hyper::Method;
-use ironhub_api::replies::status::{EndpointTest, HealthReport, Redelivery};
+use ironhub_api::replies::status::{DiscardedLetters, EndpointTest, HealthReport, Redelivery};
 use ironhub_domain::limits::WEBHOOK_TIMEOUT_SECONDS;
 use ironhub_domain::routing::{Endpoint, MatchingRoutes, RouteTestResult, RouteView, RoutingView};
 use ironhub_domain::time::UnixMs;
@@ -92,6 +92,11 @@ impl RestClient {
             endpoint_action(name, "redeliver").parameter("before", before.map(UnixMs::iso8601)),
         )
         .await
+    }
+
+    /// Gives up the unsent dead letters of an endpoint.
+    pub async fn discard_dead_letters(&self, name: &str) -> Result<DiscardedLetters, ClientError> {
+        self.fetch(endpoint_action(name, "discard")).await
     }
 
     /// Deletes a route or endpoint. Returns whether it existed.

@@ -66,6 +66,7 @@ pub(super) struct Tls {
 pub(super) struct Events {
     pub retention_hours: Option<Value>,
     pub retention_bytes: Option<u64>,
+    pub keep_unread: Option<bool>,
     pub max_lag_seconds: Option<Value>,
     #[serde(skip_serializing)]
     pub consumer_groups: Option<Vec<String>>,

@@ -76,7 +76,7 @@ fn list(flag: Arg) -> Arg {
 fn setting_flag(setting: &Setting) -> Arg {
     let flag = flag(setting.key, setting.key).help(help(setting));
     match setting.rule {
-        Rule::Number(_) => match Unit::of_key(setting.key) {
+        Rule::Number(_) | Rule::Limit(_) => match Unit::of_key(setting.key) {
             Some(unit) => {
                 flag.value_name("DURATION").value_parser(move |text: &str| unit.parse(text))
             }
@@ -106,7 +106,7 @@ fn help(setting: &Setting) -> String {
     match (setting.key, &setting.rule) {
         ("hostname", _) => format!("Host name for certificates and connection strings [default: {default}]"),
         ("hub.partitions", _) => format!("{purpose}, 1 to 1024; `ironhub partition double` raises it later [default: 4, or 32 with --advertise]"),
-        ("events.retention_bytes", _) => format!("{purpose} [default: unlimited]"),
+        (_, Rule::Limit(min)) => format!("{purpose}; at least {min}, or 0 for no limit [default: unlimited]"),
         ("kafka.advertise_port", _) => purpose,
         ("query.indexed_tags", _) => format!("{purpose}, such as floor,location.building; up to 16"),
         ("limits.profile", _) => "Sizes of twins and direct methods: `default`, or `classic` with 8 KB each [default: default]".into(),
@@ -125,7 +125,7 @@ fn help(setting: &Setting) -> String {
 
 fn read_flag(matches: &ArgMatches, Setting { key, rule, .. }: &Setting) -> Option<Value> {
     Some(match rule {
-        Rule::Number(_) => (*matches.get_one::<u64>(key)?).into(),
+        Rule::Number(_) | Rule::Limit(_) => (*matches.get_one::<u64>(key)?).into(),
         Rule::Flag => (*matches.get_one::<bool>(key)?).into(),
         Rule::OneOf(_) | Rule::HostName | Rule::IdScope | Rule::Url | Rule::Text => {
             matches.get_one::<String>(key)?.clone().into()

@@ -82,7 +82,7 @@ fn every_setting_of_the_hub_is_a_flag_and_a_key_of_the_file() {
             "topics.max_queued_bytes" => json!(8_000_000),
             "provisioning.id_scope" => json!("0ne00AB12CD"),
             "query.indexed_tags" => json!(["floor", "place.building"]),
-            "upload.device_quota_bytes" | "events.retention_bytes" => json!(100_000),
+            "upload.device_quota_bytes" | "events.retention_bytes" => json!(1_000_000),
             key => match setting.read(&default) {
                 serde_json::Value::String(_) => json!("https://id.example.net"),
                 serde_json::Value::Array(_) => json!(["staff", "support"]),

@@ -46,6 +46,12 @@ impl DiskLevels {
         }
     }
 
+    /// The bytes of events beyond their retention time that must give way. They do so well before devices are slowed down,
+    /// because the space of deleted events is freed with a delay.
+    pub fn shortage(&self, free: u64) -> u64 {
+        self.slowdown.saturating_add((self.slowdown - self.telemetry) / 2).saturating_sub(free)
+    }
+
     /// Rate limit of each device in bytes per second; `None` is unlimited.
     pub fn device_rate(&self, free: u64) -> Option<u64> {
         if free >= self.slowdown {

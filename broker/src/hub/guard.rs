@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ironhub_cluster::partition::Node;
@@ -63,6 +64,7 @@ pub async fn watch(
         metrics::process::disk_refusals(telemetry.is_active(), registry.is_active());
         let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();
         condition.disk.update(levels.device_rate(free), elapsed, telemetry.is_active());
+        condition.disk_shortage.store(levels.shortage(free), Ordering::Relaxed);
         let resident = metrics::process::sample(disk, memory_max);
         // The clients that use most make room before others are refused.
         let excess = resident.saturating_sub(memory_max / 8 * 7);

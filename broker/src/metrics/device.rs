@@ -16,8 +16,6 @@ const RATE_LIMITED: &str = "ironhub.d2c.rate_limited.total";
 pub const D2C_REFUSED: &str = "ironhub.d2c.refused.total";
 /// Messages and events that were dropped because they match no route.
 pub const UNROUTED: &str = "ironhub.routing.unrouted.total";
-/// Messages that were not delivered to an endpoint because enrichments made them too large.
-pub const ENRICHED_TOO_LARGE: &str = "ironhub.routing.enriched_too_large.total";
 /// Number of devices with a live session on this node.
 pub const CONNECTED: &str = "ironhub.devices.connected";
 /// Number of device actors in memory.
@@ -65,11 +63,6 @@ pub(super) fn describe() {
     describe_counter!(D2C_ACCEPTED, Unit::Count, "D2C messages acknowledged after commit");
     describe_counter!(D2C_REFUSED, Unit::Count, "D2C messages refused");
     describe_counter!(UNROUTED, Unit::Count, "messages dropped because they match no route");
-    describe_counter!(
-        ENRICHED_TOO_LARGE,
-        Unit::Count,
-        "messages not delivered because enrichments made them too large"
-    );
     describe_gauge!(CONNECTED, Unit::Count, "devices with a live session");
     describe_gauge!(ACTIVE, Unit::Count, "device actors in memory");
     describe_counter!(CONNECTS, Unit::Count, "accepted logins");
@@ -88,7 +81,6 @@ pub(super) fn describe() {
     for counted in [
         D2C_ACCEPTED,
         UNROUTED,
-        ENRICHED_TOO_LARGE,
         TAKEOVERS,
         C2D_ENQUEUED,
         C2D_DELIVERED,
@@ -146,10 +138,6 @@ pub(crate) fn d2c_refused(count: u64, error: &HubError) {
 pub(crate) fn count_unrouted() {
     static HANDLE: OnceLock<Counter> = OnceLock::new();
     HANDLE.get_or_init(|| counter!(UNROUTED)).increment(1);
-}
-
-pub(crate) fn enriched_too_large() {
-    counter!(ENRICHED_TOO_LARGE).increment(1);
 }
 
 fn connected_gauge() -> &'static Gauge {

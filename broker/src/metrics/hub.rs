@@ -3,6 +3,7 @@
 //! Their series must disappear with a deleted consumer group, and when another node leads. The recorder of the process cannot delete
 //! a series, so each update renders them with a new one.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -26,6 +27,8 @@ const RECEIVERS: &str = "ironhub.consumer.receivers";
 const EXPIRED: &str = "ironhub.consumer.expired.events";
 const BEHIND: &str = "ironhub.consumer.behind";
 const LOG_BYTES: &str = "ironhub.event_log.bytes";
+const OVERDUE: &str = "ironhub.events.overdue";
+const DEAD_LETTERS: &str = "ironhub.routing.dead_letters";
 const TROUBLED: &str = "ironhub.devices.troubled";
 const REFUSED: &str = "ironhub.devices.refused";
 const REFUSED_RATIO: &str = "ironhub.devices.refused.ratio";
@@ -55,6 +58,24 @@ impl GaugeSet {
 
     pub(crate) fn set_lag(&self, list: &EventLogList) {
         self.replace(|| record_lag(list));
+    }
+
+    /// Takes the events beyond their retention time by reader, and the unsent dead letters by endpoint.
+    pub(crate) fn set_retention(
+        &self,
+        overdue: &BTreeMap<String, u64>,
+        dead_letters: &BTreeMap<String, u64>,
+    ) {
+        self.replace(|| {
+            describe_gauge!(OVERDUE, "events that are kept for a reader beyond the retention time");
+            describe_gauge!(DEAD_LETTERS, "dead letters of an endpoint that were not sent again");
+            for (reader, count) in overdue {
+                gauge!(OVERDUE, "reader" => reader.replace('\\', r"\\")).set(*count as f64);
+            }
+            for (endpoint, count) in dead_letters {
+                gauge!(DEAD_LETTERS, "endpoint" => endpoint.clone()).set(*count as f64);
+            }
+        });
     }
 
     pub(crate) fn set_troubles(&self, summary: &TroubleSummary) {

@@ -79,4 +79,8 @@ impl<F: Fn(PartitionId) -> bool + Send + Sync + 'static> StateStore for GuardedS
     fn bytes(&self) -> u64 {
         self.store.bytes()
     }
+
+    fn deleted_bytes(&self) -> u64 {
+        self.store.deleted_bytes()
+    }
 }

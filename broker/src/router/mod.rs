@@ -43,6 +43,7 @@ use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Authority, CredentialMark, PolicySet, RegisteredIds};
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::event::{D2cMessage, MessageSource, StartPosition};
 use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::kafka::GroupRecord;
 use ironhub_domain::partition::KeyHash;
@@ -237,6 +238,15 @@ impl Router {
     /// Begins to connect a client to its session. The state of the result shows the outcome.
     pub(crate) fn connect_topics(&self, login: Login) -> TopicSession {
         self.channels.connect(login)
+    }
+
+    /// Whether a route may select this message of a free topic, depending on its sender.
+    pub(crate) fn may_route(&self, message: &D2cMessage) -> bool {
+        self.leader.facts().routes.load().table().may_route(
+            MessageSource::FreeTopic,
+            message,
+            crate::clock::now(),
+        )
     }
 
     /// Returns `None` if the limits have no room for a retained message.
@@ -461,6 +471,11 @@ impl Router {
         self.leader.endpoints().test(endpoint).await
     }
 
+    /// The logs with the dead letters of an endpoint. `None` if it does not exist.
+    pub(crate) fn list_dead_letter_logs(&self, endpoint: &str) -> Option<Vec<Stream>> {
+        self.leader.endpoints().list_dead_letter_logs(endpoint)
+    }
+
     /// The event logs, with the lag of each consumer group.
     pub(crate) async fn list_event_logs(&self) -> Result<EventLogList, HubError> {
         self.leader.event_logs().list().await
@@ -474,6 +489,17 @@ impl Router {
     /// Whether any of the partitions that answer has ever stored a message.
     pub(crate) async fn has_messages(&self) -> bool {
         self.leader.inspector().has_messages().await
+    }
+
+    /// Returns the position at which an Event Hubs receiver starts, so that its group skips no event unnoticed.
+    pub(crate) async fn check_start(
+        &self,
+        stream: Stream,
+        group: &str,
+        partition: PartitionId,
+        position: StartPosition,
+    ) -> StartPosition {
+        self.leader.event_logs().check_start(stream, group, partition, position).await
     }
 
     /// The name, the event log and the kind of each endpoint. The built-in one comes first.

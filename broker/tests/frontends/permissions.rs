@@ -56,6 +56,7 @@ const PERMITTED: &[(&str, &str)] = &[
          GET/PUT /routing
          DELETE/GET/PATCH/PUT /routing/endpoints/{}
          GET /routing/endpoints/{}/deadLetters
+         POST /routing/endpoints/{}/discard
          POST /routing/endpoints/{}/pause
          POST /routing/endpoints/{}/redeliver
          POST /routing/endpoints/{}/resume

@@ -195,6 +195,11 @@ pub trait StateStore: StateView + Sync + 'static {
 
     /// Approximate bytes on disk.
     fn bytes(&self) -> u64;
+
+    /// The part of [`Self::bytes`] that is in files whose events are all deleted. It is freed when no view needs it.
+    fn deleted_bytes(&self) -> u64 {
+        0
+    }
 }
 
 /// A transaction: buffers the writes of one or more entries. Its reads see these writes.

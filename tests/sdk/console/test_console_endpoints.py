@@ -27,7 +27,7 @@ def test_failing_webhook_is_repaired_with_its_backlog_and_its_secret(hub, owner,
     owner.click("Show endpoint", "link")
     owner.sees("hook is failing. 3 messages wait.", "h1")
     owner.sees("The next attempt is in", ".problems")
-    owner.sees("the first message is dropped in 24 h", ".problems")
+    owner.sees("Messages wait as long as the disks have room", ".problems")
     owner.sees("<img src=x onerror=alert(1)>\\u{202e}", "Last response")
     owner.check("endpoint")
     attempts = len(broken.requests)
@@ -76,7 +76,7 @@ def test_paused_endpoint_keeps_its_messages(hub, owner, webhook, new_person):
     owner.submit("Pause")
     owner.sees("hook is paused.", "h1")
     eventhub.send(device, 2)
-    owner.sees("Unless it is resumed, the first message is dropped in 24 h")
+    owner.sees("Messages wait as long as the disks have room")
     owner.click("Waiting messages 2", "link")
     expect(owner.page.locator(".rows tbody tr")).to_have_count(2)
     owner.check("endpoint-paused")
@@ -108,15 +108,17 @@ def test_dead_letters_are_kept_searched_and_sent_again_once(hub, owner, webhook)
     owner.open("endpoint?id=hook&tab=dead-letters")
     owner.click("Edit…")
     owner.fill("Limit of attempts", "1")
-    owner.click("Save")
-    owner.sees("Messages are then dropped after 1 failed attempt", "dialog")
     owner.submit("Save")
     device = hub.device("cool-3")
     eventhub.send(device, 1)
-    until(lambda: routing.health(hub, "hook")["dropped"] == 1, "a dropped message")
-    owner.click("Keep dead letters…")
+    owner.sees("Not yet sent again: 1.")
+    owner.click("Edit…")
+    owner.scope.get_by_label("Undeliverable messages go to").select_option("+")
     owner.submit("Save")
-    owner.sees("There is no dead letter.")
+    owner.sees("They go to the event log hook-dead-letters.")
+    owner.click("Discard…")
+    owner.submit("Discard")
+    owner.sees("The hub has discarded 1 dead letter.")
 
     document = hub.registry.request("GET", "/routing").json
     shared = routing.webhook_routing(
@@ -135,6 +137,9 @@ def test_dead_letters_are_kept_searched_and_sent_again_once(hub, owner, webhook)
     owner.fill("Text in the body or a property", "overheat")
     owner.press("Enter")
     expect(rows).to_have_count(1)
+    rows.locator("[data-row]").click()
+    owner.sees("overheat", ".content")
+    owner.open("endpoint?id=hook&tab=dead-letters")
 
     server.answers = other.answers = lambda number, events: 200
     for count in (4, 0):
@@ -144,8 +149,21 @@ def test_dead_letters_are_kept_searched_and_sent_again_once(hub, owner, webhook)
         owner.sees(f"The hub sends {count} dead letters again.")
     for receiver in (server, other):
         assert [it["Body"]["alarm"] for it in receiver.wait_for(2)] == ["door open", "overheat"]
-    rows.locator("[data-row]").click()
-    owner.sees("overheat", ".content")
+
+
+def test_a_route_for_all_telemetry_asks_before_it_cuts_off_the_event_log(hub, owner):
+    put_routing(hub, routing.event_log("all"))
+    owner.open("routes")
+    owner.click("Create route…")
+    owner.fill("Name", "all")
+    owner.scope.get_by_label("all", exact=True).check()
+    owner.sees("The fallback route skips the messages that this route selects", "dialog")
+    owner.click("Save")
+    owner.sees("sends nothing to the event log events", "dialog")
+    assert hub.registry.request("GET", "/routing").json["routes"] == []
+    owner.scope.get_by_label("events", exact=True).check()
+    owner.submit("Save")
+    owner.sees("The route all sends all telemetry to", "h1")
 
 
 def test_storage_endpoint_is_edited_and_tested(hub, owner):

@@ -33,7 +33,7 @@ def test_stopped_back_end_is_a_problem_until_it_is_forgotten(hub, owner):
     owner.click("Ironhub", "link")
     owner.click("Show consumer group", "link")
     owner.sees("Unread events5", ".figures")
-    owner.sees("First unread event expiresin 24 h", ".figures")
+    owner.sees("Retention of the first one endsin 24 h", ".figures")
     expect(owner.page.locator("[aria-label=Partitions] .state.warn")).to_have_count(1)
     owner.check("consumer-group")
 

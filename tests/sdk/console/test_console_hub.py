@@ -104,7 +104,7 @@ def test_trace_tells_a_lost_message_from_a_delivered_one(hub, webhook):
         return [destination["state"] for destination in trace["destinations"] if destination["type"] == "webhook"]
 
     with sdk_device(device) as client:
-        for word, state in (("bad", "dropped"), ("good", "delivered")):
+        for word, state in (("bad", "deadLettered"), ("good", "delivered")):
             client.send_message(json_message(f'"{word}"', word))
             until(lambda: states(word) == [state], lambda: f"{state}: {states(word)}")
     # Nobody has watched this device, so only the receipt remains.
@@ -124,7 +124,7 @@ def test_trace_tells_a_lost_message_from_a_delivered_one(hub, webhook):
         "good",
         "bad",
     ]
-    until(lambda: "were dropped" in run(hub, "status").stdout, "a problem")
+    until(lambda: "has unsent dead letters" in run(hub, "status").stdout, "a problem")
     run(hub, "c2d", "send", device.id, "hello", "--message-id", "c-1")
     assert run(hub, "c2d", "list", device.id).stdout.startswith("c-1\twaiting\t0\t")
 

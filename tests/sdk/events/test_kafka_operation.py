@@ -9,9 +9,10 @@ from confluent_kafka import Consumer, TopicPartition
 import eventhub
 from commands import ironhub
 from kafka_settings import PORT, confluent, topic
-from monitoring import metric, problems
+from monitoring import get, metric, problems
 from raw_kafka import LATEST, Kafka
 from test_kafka_groups import ODD_NAMES, Member, assign
+from routing import event_log, put, route
 from waiting import LIMIT, until
 
 
@@ -78,6 +79,34 @@ def test_groups_continue_after_a_restore_and_a_doubling(new_hub, tmp_path):
         eventhub.send(hub.device(name), 1)
     assert client.find_offset(LATEST, 1)[0] > 0
     assert sorted(record.key().decode() for record in read(hub, "billing", 6, partitions=2)) == list("abcdef")
+
+
+def test_a_partition_without_an_offset_has_the_events_since_the_group_began(new_hub):
+    hub = new_hub("--hub-partitions", "2").start()
+    devices = [hub.device(name) for name in "abcdef"]
+    for device in devices:
+        eventhub.send(device, 1)
+    client = Kafka.connect(hub)
+    before = client.find_offset(LATEST, 1)[0]
+    assert before > 0 and client.commit("billing", 0) == 0
+    for device in devices:
+        eventhub.send(device, 2)
+    partition = get(hub, "/kafkaGroups/billing")["logs"]["events"]["partitions"][1]
+    assert (partition["sequenceNumber"], partition["lagEvents"]) == (None, 2 * before)
+
+
+def test_a_consumer_of_a_deleted_log_skips_no_event_of_its_successor(new_hub):
+    hub = new_hub("--hub-partitions", "1").start()
+    device, position = hub.device("meter"), 0
+    for count in (2, 5, 9):
+        put(hub, {})
+        put(hub, {**event_log("alarms"), "routes": [route("r", "DeviceMessages", "alarms")]})
+        eventhub.send(device, count)
+        client = Kafka.connect(hub, hub.service)
+        client.topic = "alarms"
+        fetched = client.fetch(position, wait_ms=30_000)
+        assert (fetched.error, len(fetched.offsets)) == (0, count)
+        position = fetched.offsets[-1] + 1
 
 
 @pytest.mark.one_node("the load balancer needs the port")

@@ -1,7 +1,5 @@
 """A failing webhook is examined and repaired without the loss of a message."""
 
-from datetime import datetime, timedelta
-
 import pytest
 
 import eventhub
@@ -29,8 +27,7 @@ def test_the_backlog_follows_a_new_url_with_the_old_secret(hub, device, webhook)
     state = until_failing(hub)
     assert state["lastResponse"]["body"].startswith("no database") and "token-of" not in str(state)
     assert "no database" not in str(get(hub, "/status")), "viewers can read the status"
-    oldest, last = (datetime.fromisoformat(state[name]) for name in ["oldestMessageTime", "giveUpTime"])
-    assert (state["backlog"], last - oldest) == (5, timedelta(hours=24))
+    assert (state["backlog"], state["giveUpTime"]) == (5, None)
     assert "503" in ironhub(hub, "endpoint", "test", "hook", expect=1)
 
     for action in ["test", "update"]:
@@ -45,9 +42,10 @@ def test_the_backlog_follows_a_new_url_with_the_old_secret(hub, device, webhook)
 def test_an_edited_webhook_is_healthy_only_after_a_delivery(hub, device, webhook):
     put(hub, webhook_routing(webhook(lambda *_: 503), maxDeliveryCount=1))
     eventhub.send(device, 1)
-    until(lambda: health(hub, "hook")["dropped"], "the failed attempt")
+    until(lambda: health(hub, "hook")["deadLettered"], "the failed attempt")
     ironhub(hub, "endpoint", "update", "hook", "--url", webhook().url)
     until(lambda: health(hub, "hook")["healthStatus"] == "unknown", "the end of the failure")
+    assert health(hub, "hook")["lastResponse"] is None, "that was the response of another server"
     eventhub.send(device, 1)
     until(lambda: health(hub, "hook")["healthStatus"] == "healthy", "a delivery")
 
@@ -79,7 +77,6 @@ def test_a_retry_ends_a_long_pause(hub, device, webhook):
 def test_dead_letters_are_sent_again_once(hub, device, webhook):
     hook = webhook(lambda *_: 500)
     put(hub, webhook_routing(hook))
-    assert "dead-letter endpoint" in ironhub(hub, "endpoint", "redeliver", "hook", expect=1)
     ironhub(hub, "endpoint", "create", "event-log", "dead")
     ironhub(hub, "endpoint", "update", "hook", "--dead-letters", "dead", "--attempts", "1")
     eventhub.send(device, 4)

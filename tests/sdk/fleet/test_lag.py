@@ -3,6 +3,8 @@
 import asyncio
 import json
 
+import pytest
+
 import eventhub
 from commands import ironhub, ironhub_json
 from monitoring import get, metric, problems
@@ -37,7 +39,7 @@ def test_a_stopped_reader_stays_a_problem_after_a_crash(new_hub):
     hub.start()
     [problem] = until(lambda: problems(hub, "ConsumerBehind"), "the problem")
     assert problem["subject"] == "events/billing"
-    assert "Events that wait: 5. The first one expires in 23 hours" in ironhub(hub, "status")
+    assert "Events that wait: 5. The hub keeps them beyond the retention time" in ironhub(hub, "status")
     assert "billing\tstopped, behind\t5\t" in ironhub(hub, "consumer-group", "lag")
 
     ironhub(hub, "consumer-group", "forget", "billing")
@@ -47,6 +49,36 @@ def test_a_stopped_reader_stays_a_problem_after_a_crash(new_hub):
         assert group(hub, "billing")["state"] == "reading"
     ironhub(hub, "consumer-group", "delete", "billing")
     until(lambda: not metric(hub, LAG), "the end of the series")
+
+
+def test_a_group_that_somebody_has_created_has_a_lag_before_its_first_read(new_hub):
+    hub = new_hub("--hub-partitions", "1").start()
+    device = hub.device("meter")
+    eventhub.send(device, 3)
+    ironhub(hub, "events", "--from", "earliest", "--count", "3", "--consumer-group", "$Default")
+    ironhub(hub, "consumer-group", "create", "late")
+    eventhub.send(device, 2)
+    assert (group(hub, "late")["state"], group(hub, "late")["lagEvents"]) == ("neverRead", 2)
+    ironhub(hub, "consumer-group", "forget", "late")
+    assert group(hub, "late")["state"] == "unused"
+
+
+@pytest.mark.one_node("it restarts the hub to end the wait for the group")
+def test_a_stopped_group_starts_the_partitions_of_a_doubling_at_their_first_event(new_hub):
+    hub = new_hub("--hub-partitions", "1").start()
+    devices = [hub.device(name) for name in "abcdef"]
+    eventhub.send(devices[0], 1)
+    with eventhub.receiving(hub, "0") as receiver:
+        receiver.wait_for(1)
+    eventhub.send(devices[0], 2)
+    until(lambda: metric(hub, 'ironhub_consumer_lag_events{log="events"') == [2], "the stored position")
+    hub.stop()
+    hub.start()
+    ironhub(hub, "partition", "double")
+    for device in devices:
+        eventhub.send(device, 1)
+    with eventhub.receiving(hub, "1", starting_position="@latest") as receiver:
+        assert receiver.wait_for(1)[0]["sequence"] == 0
 
 
 def test_people_search_a_log_and_draw_the_numbers_of_a_device(new_hub):

@@ -63,8 +63,8 @@ def test_configuration_removes_what_its_question_names(hub):
     assert count_desired(hub, devices, "setpoint") == 0
 
 
-def test_routes_without_a_fallback_route_disable_it_only_with_consent(hub, tmp_path):
-    (tmp_path / "routing.json").write_text(json.dumps({"routes": [routing.route("r", "DeviceMessages", "events")]}))
+def test_a_document_disables_the_fallback_route_only_with_consent(hub, tmp_path):
+    (tmp_path / "routing.json").write_text(json.dumps({"fallbackRoute": {"isEnabled": False}}))
     status, said = answer(hub, "n", "route", "set", tmp_path / "routing.json")
     assert status == 1 and "This disables the fallback route." in said, said
 
@@ -153,6 +153,7 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
         ('configuration create new --where deviceId="gw" --desired {"a":{"b":1}}', "This sets a.b on 1 device."),
         (f"import {tmp_path}/devices.txt", "in 1 line, and can overwrite its keys or twin in 1 line"),
         ("hub set events.retention_hours=2", "events older than 2 hours"),
+        ("hub set events.keep_unread=false", "dead letters older than 24 hours"),
         ("hub set upload.retention_hours=2", "uploaded files older than 2 hours"),
         ("hub set provisioning.id_scope=0ne00000001", "2 registered devices"),
         ("hub set provisioning.enabled=false", "Devices can no longer register: 2 registered devices"),

@@ -44,7 +44,12 @@ def test_settings_are_shown_changed_and_applied(new_hub, tmp_path):
     )
     document = json.loads(ironhub(hub, "hub", "show", "--json"))
     assert set(keys(document)) == set(settings)
-    assert document["events"] == {"retention_hours": 48, "retention_bytes": None, "max_lag_seconds": 120}
+    assert document["events"] == {
+        "retention_hours": 48,
+        "retention_bytes": None,
+        "keep_unread": True,
+        "max_lag_seconds": 120,
+    }
 
     assert put(hub, "c2d.max_delivery_count=20", "query.indexed_tags=floor,place.building").splitlines() == [
         "c2d.max_delivery_count=20",
@@ -75,7 +80,8 @@ def test_settings_are_shown_changed_and_applied(new_hub, tmp_path):
 
     for setting, reason in {
         "events.retention_hour=1": "did you mean events.retention_hours?",
-        "events.retention_hours=169": "must be between 1 and 168, found 169",
+        "events.retention_hours=367d": "must be between 1 and 8784, found 367d",
+        "events.retention_bytes=5": "at least 262144, or 0 for no limit",
         "hub.partitions=8": "is 4 since the hub was created",
         "hostname=other": "is localhost since the hub was created",
         "listen.mqtt=off": "is a setting of each node",

@@ -289,6 +289,64 @@ async def test_a_row_can_cause_an_error_code_that_usually_concerns_the_table(hub
     until_dead_letters(hub, "parsed", 1)
 
 
+async def test_faults_of_the_schema_make_messages_wait(hub, database, device):
+    database.run(f"CREATE USER narrow PASSWORD '{PASSWORD}'", user="postgres")
+    database.run(
+        find_statements("CREATE TABLE").replace("telemetry", "template")
+        + "CREATE TABLE faulty (LIKE template INCLUDING ALL, number bigserial, site text NOT NULL)"
+        " PARTITION BY RANGE (time); CREATE TABLE audit ();"
+        + find_statements("GRANT").replace("telemetry", "faulty").replace("writer", "narrow")
+    )
+    add_trigger(database, "faulty", "INSERT INTO audit DEFAULT VALUES")
+    create(hub, database, "faulty", user="narrow")
+    assert "grant USAGE" in ironhub(hub, "endpoint", "test", "faulty", expect=1)
+    await send_numbers(device, range(5))
+    for error, repair in (
+        ("for sequence", "GRANT USAGE ON faulty_number_seq TO narrow"),
+        ("no partition", "CREATE TABLE faulty_all PARTITION OF faulty DEFAULT"),
+        ("for table audit", "GRANT INSERT ON audit TO narrow"),
+        ('column "site"', "ALTER TABLE faulty ALTER site SET DEFAULT ''"),
+    ):
+        until_error(hub, "faulty", error)
+        database.run(repair)
+        ironhub(hub, "endpoint", "retry", "faulty")
+    expect_numbers(database, "faulty", range(5))
+    assert health(hub, "faulty")["deadLettered"] == 0
+
+
+async def test_a_body_that_the_encoding_cannot_store_goes_to_body_bytes(hub, database, device):
+    database.run("CREATE DATABASE latin OWNER iot ENCODING 'LATIN1' TEMPLATE template0", "postgres", "postgres")
+    url = database.url().removesuffix("iot") + "latin"
+    ironhub(hub, "endpoint", "create", "postgres", "latin", "--url", url, "--table", "t", "--create-table", "--route")
+    await send(device, '["€"]', "[1]")
+    query = "SELECT body, encode(body_bytes, 'hex') FROM t ORDER BY time, id"
+    expected = f"""|{'["€"]'.encode().hex()}\n[1]|"""
+    until(lambda: database.run(query, database="latin") == expected, lambda: str(health(hub, "latin")))
+
+
+async def test_a_row_counts_as_delivered_only_when_the_standby_has_it(hub, database, device):
+    def require_standby(name):
+        database.run(f"ALTER SYSTEM SET synchronous_standby_names = '{name}'; SELECT pg_reload_conf()", user="postgres")
+
+    def find_waiting():
+        return database.run("SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'", user="postgres")
+
+    create(hub, database, "standby", "--create-table")
+    require_standby("absent")
+    try:
+        until(lambda: database.run("SHOW synchronous_standby_names") == "absent", "the setting")
+        database.run("CHECKPOINT", user="postgres")
+        await send_numbers(device, [1])
+        first = until(find_waiting, "a commit that waits")
+        # The hub cancels the commit after its timeout. The row stays on the primary.
+        until(lambda: find_waiting() not in (first, ""), "the next attempt")
+        assert len(find_waiting().split()) == 1, "the first backend must have ended"
+        assert (database.count("standby"), health(hub, "standby")["delivered"]) == (1, 0)
+    finally:
+        require_standby("")
+    until(lambda: health(hub, "standby")["delivered"] == 1, "the delivery")
+
+
 async def test_a_unique_index_refuses_the_resend_of_a_device(hub, database, device):
     create(hub, database, "resent", "--create-table")
     database.run(find_statements("UNIQUE INDEX").replace("telemetry", "resent"))

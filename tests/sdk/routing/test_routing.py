@@ -131,6 +131,13 @@ async def test_enrichments_are_added_for_their_endpoints(hub, device, reader):
     assert plain["app"] == {"own": "1", "hub": "localhost"}
 
 
+async def test_enrichments_do_not_count_towards_the_size_limit(hub, device, reader):
+    enrichment = {"key": "site", "value": "x" * 200, "endpointNames": ["large"]}
+    put(hub, {**event_log("large"), "routes": [route("r", "DeviceMessages", "large")], "enrichments": [enrichment]})
+    await send(device, bytes(256 * 1024 - 10))
+    assert reader("large").wait_for(1)[0]["app"] == {"site": "x" * 200}
+
+
 async def test_hub_events_have_application_and_system_properties(hub, reader):
     put(
         hub,

@@ -9,7 +9,10 @@ import urllib.parse
 import pytest
 from azure.storage.blob import BlobServiceClient, ContainerSasPermissions, generate_container_sas
 
+import eventhub
 from certificates import Certificate
+from commands import ironhub
+from monitoring import get
 from routing import body, health, put, route, send, webhook_routing
 from test_upload_places import ACCOUNT, azurite, storage
 from test_upload_places import KEY as ACCOUNT_KEY
@@ -127,17 +130,24 @@ def test_batches_are_sent_to_a_container_with_a_private_ca(new_hub, tmp_path, au
         check_delivery(new_hub("--outbound-ca-file", authority.files[0]).start(), container, uri)
 
 
-def test_undelivered_messages_beyond_the_retention_limit_are_dropped(new_hub, webhook):
+def test_the_size_limit_deletes_no_message_that_waits_for_an_endpoint(new_hub, webhook):
     server = webhook(lambda number, events: 503)
-    hub = new_hub("--hub-partitions", "1", "--events-retention-bytes", str(RETENTION_BYTES)).start()
-    put(hub, webhook_routing(server, maxDeliveryCount=100, maxRetryDelayInSeconds=4))
+    hub = new_hub("--hub-partitions", "1").start()
+    document = webhook_routing(server, maxRetryDelayInSeconds=1)
+    put(hub, {**document, "routes": [route("r", "DeviceMessages", "hook", "events")]})
     asyncio.run(send(hub.device("waits"), *[f"{number} ".ljust(32 * 1024) for number in range(32)]))
-    # The hub deletes old events in intervals.
-    until(lambda: health(hub, "hook")["dropped"] > 0, "dropped events", limit=180)
+    ironhub(hub, "hub", "set", f"events.retention_bytes={RETENTION_BYTES}")
+    until(lambda: get(hub, "/eventLogs")["logs"][0]["events"] < 32, "the deletion in the event log")
     server.answers = lambda number, events: 200
-    until(lambda: health(hub, "hook")["backlog"] == 0, "an empty backlog", limit=180)
-    state = health(hub, "hook")
-    numbers = [int(body(event)) for event in server.unique()]
-    assert numbers == sorted(numbers) and numbers[-1] == 31, "the newest messages must arrive in order"
-    assert state["delivered"] + state["dropped"] >= 32 and state["dropped"] < 32
-    assert 0 not in numbers
+    assert [int(body(event)) for event in server.wait_for(32)] == list(range(32))
+
+
+def test_two_hubs_send_different_ids(new_hub, webhook):
+    server = webhook()
+    for count in (1, 2):
+        hub = new_hub("--hub-partitions", "1").start()
+        put(hub, webhook_routing(server))
+        eventhub.send(hub.device("meter"), 1)
+        until(lambda count=count: len(server.requests) == count, "the request")
+        hub.stop()
+    assert len({headers["webhook-id"] for _, headers, _ in server.requests}) == 2

@@ -67,11 +67,15 @@ def test_json_of_mqtt_3_reaches_a_webhook_storage_and_postgres(hub, site, webhoo
         assert (got["Properties"], got["Body"]) == (properties, {"watts": 50})
 
 
-def test_a_message_that_is_too_large_for_a_route_still_reaches_subscribers(hub, site, webhook):
+def test_a_message_that_is_too_large_for_its_route_is_not_acknowledged(hub, site, webhook):
     server = webhook()
-    put(hub, {**webhook_routing(server), "routes": [route("r", SOURCE, "hook")]})
-    client = site.connect().subscribe("a")
-    client.publish_all([("a", bytes(300_000)), ("a", "end")])
+    put(hub, {**webhook_routing(server), "routes": [route("r", SOURCE, "hook", condition="mqtt-topic = 'a'")]})
+    client = site.connect().subscribe("#")
+    client.publish("a", bytes(300_000), expect=0x83)
+    site.until_logged("message_refused", "too_large")
+    old = site.connect(version=4)
+    old.send_publish("a", bytes(300_000), 1)
+    old.until_closed()
+    assert not old.unread
+    client.publish_all([("without-route", bytes(300_000)), ("a", "end")])
     assert len(client.read_until()) == 1 and body(server.wait_for(1)[0]) == "end"
-    site.until_dropped(too_large=1)
-    site.until_logged("message_refused", "too_large", "not routed")

@@ -10,6 +10,9 @@ use super::MissingNode;
 pub struct EventLogList {
     pub time: UnixMs,
     pub retention_seconds: u64,
+    /// Whether unread events outlive the retention time while the disks have room.
+    #[serde(default)]
+    pub keeps_unread: bool,
     /// The built-in log comes first.
     pub logs: Vec<EventLogStatus>,
     /// The receivers on these nodes count as stopped.
@@ -69,7 +72,7 @@ pub enum GroupState {
     /// The group has not read this log, or was forgotten. It has no lag.
     #[default]
     Unused,
-    /// No group has ever read this log. `$Default` then has all events as its lag.
+    /// Somebody has created the group, and it has read no log. If no group has read this log, `$Default` has all events as its lag.
     NeverRead,
     /// A receiver is attached.
     Reading,

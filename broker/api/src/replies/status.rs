@@ -135,10 +135,12 @@ pub struct HealthReport {
     pub last_response: Option<WebhookResponse>,
     pub next_attempt_time: Option<UnixMs>,
     pub oldest_message_time: Option<UnixMs>,
-    /// When the first waiting message is dropped or becomes a dead letter, if no attempt succeeds. An estimate.
+    /// When the first waiting message becomes a dead letter, or is deleted on time. An estimate. `None` if it waits while the disks have room.
     pub give_up_time: Option<UnixMs>,
-    /// The dead letters in the webhook's log for them that were not sent again. `None` if that log also gets other events.
+    /// The dead letters that were neither sent again nor discarded. `None` if they go to a container, or to a log with other events.
     pub waiting_dead_letters: Option<u64>,
+    /// The time of the oldest of them.
+    pub oldest_dead_letter_time: Option<UnixMs>,
     pub missing_nodes: Vec<MissingNode>,
 }
 
@@ -167,6 +169,12 @@ pub struct Redelivery {
     pub count: u64,
     /// Set if more remain: the parameter `before` of the next request.
     pub before: Option<UnixMs>,
+}
+
+/// `POST /routing/endpoints/{name}/discard`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DiscardedLetters {
+    pub count: u64,
 }
 
 /// Whether deliveries to an endpoint succeed.

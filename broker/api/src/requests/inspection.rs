@@ -26,7 +26,7 @@ pub struct Search {
     pub stream: Option<Stream>,
     /// Only those with this text in their body, their device id or a property, in any letter case of ASCII.
     pub text: Option<String>,
-    /// Only the dead letters of this endpoint.
+    /// Only the unsent dead letters of this endpoint. Until version 0.3, `stream` must name their log.
     pub dead_letters_of: Option<String>,
     /// Only telemetry with numbers in its body. The previews have these instead of their content.
     pub wants_numbers: bool,
@@ -39,7 +39,10 @@ message!(Search {
 impl Search {
     /// Whether it has a condition that version 0.1 lacks. Only messages in the logs can meet these.
     pub fn needs_logs(&self) -> bool {
-        self.stream.is_some() || self.text.is_some() || self.wants_numbers
+        self.stream.is_some()
+            || self.dead_letters_of.is_some()
+            || self.text.is_some()
+            || self.wants_numbers
     }
 }
 

@@ -17,6 +17,7 @@ pub mod provisioning;
 pub mod reads;
 pub mod receivers;
 pub mod registry;
+pub mod retention;
 pub mod splits;
 pub mod steps;
 pub mod tasks;

@@ -57,11 +57,14 @@ pub struct EndpointHealth {
     pub expiry: Option<UnixMs>,
     /// Dead letters that were not sent again, if their log has no other events.
     pub dead_letters: Option<u64>,
+    /// The time of the oldest of them.
+    pub oldest_dead_letter: Option<UnixMs>,
 }
 
 message!(EndpointHealth {
     1 delivered, 2 retried, 3 dead_lettered, 4 dropped, 5 succeeded, 6 failed, 7 backlog, 8 failing,
-    9 since, 10 failing_since, 11 response, 12 attempts, 13 oldest, 14 expiry, 15 dead_letters
+    9 since, 10 failing_since, 11 response, 12 attempts, 13 oldest, 14 expiry, 15 dead_letters,
+    16 oldest_dead_letter
 });
 
 /// The use of old and new keys by the clients of a node, during a renewal.

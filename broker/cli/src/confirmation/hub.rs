@@ -90,12 +90,24 @@ pub(crate) async fn change_endpoint_type(rest: &RestClient, name: &str) -> Effec
 }
 
 async fn describe_messages(rest: &RestClient, endpoint: &str) -> Result<String, ClientError> {
-    let logs = rest.routing().await?.endpoints.event_hubs;
-    if logs.iter().any(|log| log.name.eq_ignore_ascii_case(endpoint)) {
-        return Ok("all its events".into());
+    let logs = rest.event_logs().await?.logs;
+    if let Some(log) = logs.iter().find(|log| log.name.eq_ignore_ascii_case(endpoint)) {
+        let at_least = if log.missing_partitions.is_empty() { "" } else { "at least " };
+        return Ok(format!("all its events ({at_least}{})", log.events));
     }
     let health = rest.endpoint_health(endpoint).await?;
-    Ok(count(health.backlog, "waiting message"))
+    let letters = health.waiting_dead_letters.filter(|letters| *letters > 0);
+    let letters = letters.map(|letters| format!(" and {}", count(letters, "unsent dead letter")));
+    Ok(count(health.backlog, "waiting message") + &letters.unwrap_or_default())
+}
+
+pub(crate) async fn discard_dead_letters(rest: &RestClient, name: &str) -> Effect {
+    let letters = match rest.endpoint_health(name).await?.waiting_dead_letters {
+        Some(0) => return Ok(None),
+        Some(letters) => count(letters, "dead letter"),
+        None => "its dead letters".into(),
+    };
+    Ok(Some(format!("The endpoint {name} will never get {letters}.")))
 }
 
 /// `headers` are the names of those that the new endpoint has.
@@ -129,7 +141,7 @@ pub(crate) async fn replace_webhook(
 
 fn end_dead_letters(name: &str) -> String {
     format!(
-        "The endpoint {name} loses its dead-letter endpoint, and then drops the messages that it cannot deliver."
+        "The endpoint {name} loses its dead-letter endpoint, whose readers then get no further dead letters."
     )
 }
 
@@ -191,31 +203,41 @@ pub(crate) async fn change_settings(
     // The hub explains invalid changes.
     let Ok(old) = HubSettings::parse(settings.to_string().as_bytes()) else { return Ok(None) };
     let Ok(new) = old.with_changes(changes) else { return Ok(None) };
+    const UNREAD: &str = "also unread ones";
     let limits = [
         (
             Some(old.events_retention_hours),
             Some(new.events_retention_hours),
             "events older than",
             "hour",
+            if new.events_keep_unread { "except those that a reader still needs" } else { UNREAD },
         ),
         (
             old.events_retention_bytes,
             new.events_retention_bytes,
             "events of each partition beyond",
             "byte",
+            "also unread ones, but none that wait for an endpoint",
         ),
         (
             old.upload_retention_hours,
             new.upload_retention_hours,
             "uploaded files older than",
             "hour",
+            UNREAD,
         ),
     ];
-    let lowered = limits.into_iter().filter_map(|(old, new, data, unit)| {
+    let lowered = limits.into_iter().filter_map(|(old, new, data, unit, scope)| {
         let new = new.filter(|new| old.is_none_or(|old| *new < old))?;
-        Some(format!("This deletes all {data} {}, also unread ones.", count(new, unit)))
+        Some(format!("This deletes all {data} {}, {scope}.", count(new, unit)))
     });
     let mut sentences: Vec<String> = lowered.collect();
+    if old.events_keep_unread && !new.events_keep_unread {
+        let hours = count(new.events_retention_hours, "hour");
+        sentences.push(format!(
+            "This deletes all events, waiting messages and dead letters older than {hours}."
+        ));
+    }
     let stopped = if old.provisioning.is_enabled && !new.provisioning.is_enabled {
         Some("Devices")
     } else {

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::postgres::PostgresSettings;
 use super::{EXAMPLES, NamedArgs, WebhookSettings, describe_health};
-use crate::confirmation::count;
+use crate::confirmation::{Confirmation, count, hub};
 use crate::duration::parse_seconds;
 use crate::output::{
     escape, escape_optional, format_time, note_missing_nodes, print_fields, print_json,
@@ -28,13 +28,13 @@ pub enum RepairCommand {
     /// Send a request without messages; options apply only to this test
     #[command(after_help = EXAMPLES)]
     Test(ChangeArgs),
-    /// Stop the deliveries; messages wait until the retention time ends
+    /// Stop the deliveries; messages wait
     Pause(NamedArgs),
     /// Continue the deliveries to a paused endpoint
     Resume(NamedArgs),
     /// Make the next attempt now
     Retry(NamedArgs),
-    /// List the dead letters of an endpoint, the newest first
+    /// List the unsent dead letters of an endpoint, the newest first
     DeadLetters {
         /// Only those with this text in their body, their device id or a property
         #[arg(long, value_name = "TEXT")]
@@ -47,6 +47,13 @@ pub enum RepairCommand {
     },
     /// Send the dead letters of an endpoint again, and those of other endpoints with the same dead-letter endpoint
     Redeliver(NamedArgs),
+    /// Give up the unsent dead letters of an endpoint, and those of other endpoints with the same dead-letter endpoint
+    Discard {
+        #[command(flatten)]
+        args: NamedArgs,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
 }
 
 #[derive(Clone, Debug, Args)]
@@ -71,7 +78,7 @@ pub struct ChangeArgs {
     /// Header to remove; can be repeated
     #[arg(long, value_name = "NAME")]
     pub no_header: Vec<String>,
-    /// Remove the endpoint for undeliverable messages. PostgreSQL endpoints always have one, and return to their default
+    /// Return to the default place for dead letters
     #[arg(long, conflicts_with = "dead_letters")]
     pub no_dead_letters: bool,
     /// Container of a storage endpoint in the hub's own storage
@@ -152,6 +159,13 @@ pub(super) async fn run(command: &RepairCommand) -> Result<(), CommandError> {
             )
         }
         RepairCommand::Redeliver(args) => redeliver(args).await,
+        RepairCommand::Discard { args, confirmation } => {
+            let rest = args.connection.rest()?;
+            confirmation.ask(hub::discard_dead_letters(&rest, &args.name)).await?;
+            let discarded = rest.discard_dead_letters(&args.name).await?;
+            eprintln!("discarded {}", count(discarded.count, "dead letter"));
+            Ok(())
+        }
     }
 }
 

@@ -110,6 +110,8 @@ export function describeDeadline(time) {
 export function findTrouble({ health, isBehind }) {
   if (health?.isPaused) return { kind: "warn", text: "is paused" };
   if (health?.healthStatus === "unhealthy") return { kind: "bad", text: "is failing" };
+  if (health?.waitingDeadLetters)
+    return { kind: "warn", text: `has ${count(health.waitingDeadLetters, "dead letter")}` };
   return isBehind ? { kind: "warn", text: "has unread events" } : undefined;
 }
 

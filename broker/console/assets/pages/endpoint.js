@@ -34,6 +34,7 @@ import {
 import {
   deleteButton,
   deliveryButtons,
+  discard,
   listSharers,
   redeliver,
   responseView,
@@ -121,11 +122,11 @@ function describeWork({ healthStatus, backlog }) {
 }
 
 /** @param {any} record @param {any} health */
-function describeLoss({ deadLetterEndpointName }, { giveUpTime, isPaused }) {
-  if (!giveUpTime) return null;
+function describeLoss({ maxDeliveryCount }, { giveUpTime, isPaused }) {
+  if (!giveUpTime) return "Messages wait as long as the disks have room.";
   const when = describeDeadline(giveUpTime);
   if (isPaused) return `Unless it is resumed, the first message is dropped ${when}.`;
-  const fate = !hasRole("owner") ? "is given up" : deadLetterEndpointName ? "becomes a dead letter" : "is dropped";
+  const fate = !hasRole("owner") ? "is given up" : maxDeliveryCount ? "becomes a dead letter" : "is dropped";
   return `If no attempt succeeds, the first message ${fate} ${when}.`;
 }
 
@@ -181,14 +182,16 @@ function listOwnSettings(routing, it) {
     return [
       ["Headers", Object.keys(it.headers ?? {}).join(", ")],
       ["Timeout", duration(it.timeoutInSeconds)],
-      ["Attempts", it.maxDeliveryCount ? `At most ${it.maxDeliveryCount}` : "Until the retention time ends"],
+      ["Attempts", it.maxDeliveryCount ? `At most ${it.maxDeliveryCount}` : "No limit"],
       [
         "Between attempts",
         [...new Set([it.retryDelayInSeconds, it.maxRetryDelayInSeconds])].map(duration).join(", growing to "),
       ],
       [
         "Undeliverable messages",
-        it.deadLetterEndpointName ? ["Go to ", endpointLinks(routing, [it.deadLetterEndpointName])] : "Are dropped",
+        it.deadLetterEndpointName
+          ? ["Go to ", endpointLinks(routing, [it.deadLetterEndpointName])]
+          : "Stay here as dead letters",
       ],
     ];
   if (it.type === "postgres")
@@ -233,23 +236,8 @@ function deadLettersTab(visit, found) {
   return () => {
     const { record, health, routing } = found.data;
     const log = findNamed(routing.endpoints, record.deadLetterEndpointName);
-    if (!log) {
-      return section(
-        "Dead letters",
-        button("Keep dead letters…", () => editEndpoint(routing, record, visit.refresh, { keepsDeadLetters: true }), {
-          style: "primary",
-        }),
-        h(
-          "div.records",
-          h(
-            "p.empty",
-            "The hub drops the messages that it cannot deliver to this webhook. Keep them as dead letters, to read them and to send them again.",
-          ),
-        ),
-      );
-    }
-    const link = endpointLinks(routing, [log.name]);
-    if (log.type !== "eventLog")
+    const link = log && endpointLinks(routing, [log.name]);
+    if (log && log.type !== "eventLog")
       return h(
         "p.empty",
         "The dead letters are blobs of ",
@@ -263,14 +251,19 @@ function deadLettersTab(visit, found) {
     const unsent = health.waitingDeadLetters;
     return section(
       "Dead letters",
-      button("Send again…", () => redeliver(routing, record, visit.refresh), {
-        command: command("endpoint redeliver", [record.name]),
-      }),
+      h(
+        "div.actions",
+        button("Send again…", () => redeliver(routing, record, visit.refresh), {
+          command: command("endpoint redeliver", [record.name]),
+        }),
+        button("Discard…", () => discard(routing, record, visit.refresh), {
+          command: command("endpoint discard", [record.name]),
+        }),
+      ),
       h(
         "p",
-        "They stay in the event log ",
-        link,
-        " until they expire, also after they were sent again. ",
+        link && ["They go to the event log ", link, ". "],
+        "The hub keeps them like unread events, until you send them again or discard them. ",
         unsent != null && h("strong", `Not yet sent again: ${number(unsent)}.`),
         unsent > 0 && listSharers(routing, record).length > 0 && " That includes those of other endpoints in this log.",
       ),

@@ -68,7 +68,7 @@ export function deliveryButtons({ name, type }, { isPaused }, refresh) {
   const pause = () =>
     openForm({
       title: `Pause the endpoint ${name}`,
-      text: "Its messages wait, and are delivered when you resume it. Those that reach the end of the retention time before that are dropped.",
+      text: "Its messages wait, and are delivered when you resume it. The hub keeps them like unread events.",
       submit: "Pause",
       command: () => describe("pause"),
       run: () =>
@@ -90,7 +90,9 @@ export function deliveryButtons({ name, type }, { isPaused }, refresh) {
 
 /** The other endpoints with the same dead-letter endpoint. @param {any} routing @param {any} endpoint */
 export function listSharers({ endpoints }, { name, deadLetterEndpointName: log }) {
-  return endpoints.filter((it) => it.name !== name && isSame(log, it.deadLetterEndpointName)).map((it) => it.name);
+  return endpoints
+    .filter((it) => log && it.name !== name && isSame(log, it.deadLetterEndpointName))
+    .map((it) => it.name);
 }
 
 /** @param {any} routing @param {any} endpoint @param {() => void} refresh */
@@ -99,7 +101,7 @@ export function redeliver(routing, endpoint, refresh) {
   const others = listSharers(routing, endpoint);
   openForm({
     title: "Send the dead letters again",
-    text: "The search does not limit this. Those that were sent again before are left out. A message that fails again becomes a new dead letter.",
+    text: "The search does not limit this. A message that fails again becomes a new dead letter.",
     effect: async (signal) => {
       const { waitingDeadLetters: unsent } = await call("GET", path`/routing/endpoints/${name}/health`, { signal });
       const shared = others.length
@@ -124,11 +126,31 @@ export function redeliver(routing, endpoint, refresh) {
   });
 }
 
+/** @param {any} routing @param {any} endpoint @param {() => void} refresh */
+export function discard(routing, endpoint, refresh) {
+  const { name } = endpoint;
+  const others = listSharers(routing, endpoint);
+  const shared = others.length ? ` That includes those of ${others.join(" and ")}.` : "";
+  openForm({
+    title: "Discard the dead letters",
+    text: `The endpoint will never get them. The search does not limit this.${shared}`,
+    submit: "Discard",
+    isDangerous: true,
+    command: () => command("endpoint discard", [name]),
+    run: async (_values, { signal }) => {
+      const discarded = await post(name, "discard", { signal, seconds: 60 });
+      refresh();
+      return `The hub has discarded ${count(discarded.count, "dead letter")}.`;
+    },
+  });
+}
+
 /** @param {any} endpoint @param {AbortSignal} signal */
 async function describeContent({ name, type }, signal) {
   if (type !== "eventLog") {
-    const { backlog } = await call("GET", path`/routing/endpoints/${name}/health`, { signal });
-    return `It has ${count(backlog, "waiting message")}.`;
+    const { backlog, waitingDeadLetters } = await call("GET", path`/routing/endpoints/${name}/health`, { signal });
+    const letters = waitingDeadLetters ? ` and ${count(waitingDeadLetters, "unsent dead letter")}` : "";
+    return `It has ${count(backlog, "waiting message")}${letters}.`;
   }
   const { events, groups, missingPartitions } = findNamed((await call("GET", "/eventLogs", { signal })).logs, name);
   const receivers = groups.reduce((sum, it) => sum + it.receivers, 0);

@@ -2,8 +2,8 @@
 
 import { call, ifMatch, path } from "../parts/api.js";
 import { failure, snippet } from "../parts/controls.js";
-import { openForm, questioner } from "../parts/dialog.js";
-import { command, count } from "../parts/format.js";
+import { openForm } from "../parts/dialog.js";
+import { command } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { findNamed, isSame, listDeadLetterChoices, readRouting } from "./destinations.js";
 import { runTest } from "./endpoint_actions.js";
@@ -18,7 +18,7 @@ const HIDDEN_QUERY = "?****";
 /** @param {any} routing @returns {import("../parts/dialog.js").Field} */
 function deadLettersField(routing) {
   const options = {
-    "": "nowhere; they are dropped",
+    "": "the dead letters of this webhook",
     [NEW_LOG]: "a new event log for dead letters",
     ...listDeadLetterChoices(routing),
   };
@@ -75,7 +75,7 @@ export async function createEndpoint(refresh, initialType = "webhook") {
       },
       {
         ...deadLettersField(routing),
-        hint: "While the server fails, the hub retries until the retention time ends.",
+        hint: "These are messages that the server rejects. While it fails, all messages wait.",
         when: isWebhook,
       },
       {
@@ -173,7 +173,7 @@ function webhookFields(routing, webhook, deadLetters) {
       label: "Limit of attempts",
       type: "number",
       value: webhook.maxDeliveryCount,
-      hint: "Without a limit, the hub retries until the retention time ends.",
+      hint: "Without a limit, messages wait while the server fails. With one, they become dead letters.",
     },
     { ...deadLettersField(routing), value: deadLetters },
   ];
@@ -237,16 +237,14 @@ function updateCommand(name, { headers = {}, ...patch }) {
 }
 
 /** @param {any} routing @param {any} endpoint @param {() => void} refresh */
-export function editEndpoint(routing, endpoint, refresh, { keepsDeadLetters = false } = {}) {
+export function editEndpoint(routing, endpoint, refresh) {
   const { name, type } = endpoint;
   if (type === "postgres") return editPostgres(routing, endpoint, refresh);
   const log = findNamed(routing.endpoints, endpoint.deadLetterEndpointName)?.name ?? "";
-  const ask = questioner();
   openForm({
     title: `Edit the endpoint ${name}`,
     text: `It keeps its waiting messages${type === "webhook" ? " and its secret" : ""}.`,
-    fields:
-      type === "webhook" ? webhookFields(routing, endpoint, keepsDeadLetters ? NEW_LOG : log) : storageFields(endpoint),
+    fields: type === "webhook" ? webhookFields(routing, endpoint, log) : storageFields(endpoint),
     submit: "Save",
     // A new log does not exist yet, and a test does not need it.
     test: (values, signal) => runTest(name, buildPatch(endpoint, { ...values, deadLetters: log }), signal),
@@ -254,9 +252,6 @@ export function editEndpoint(routing, endpoint, refresh, { keepsDeadLetters = fa
     run: async (values) => {
       const body = buildPatch(endpoint, values);
       if (!Object.keys(body).length) return "Nothing has changed.";
-      const attempts = Number(values.maxDeliveryCount);
-      if (attempts && !values.deadLetters && (body.maxDeliveryCount || log))
-        ask(`Messages are then dropped after ${count(attempts, "failed attempt")}, also those that wait now.`);
       await saveWithLog(name, values.deadLetters, () =>
         call("PATCH", path`/routing/endpoints/${name}`, { body }),
       ).finally(refresh);

@@ -32,6 +32,7 @@ import { deleteButton } from "./endpoint_actions.js";
 import {
   describeGroup,
   describeGroups,
+  describeRetention,
   groupState,
   groupsView,
   listAmqpGroups,
@@ -59,14 +60,14 @@ export function eventLog(visit) {
     ["Event logs", address("event-logs")],
     ...(group ? [[visible(id), address("event-log", { id })]] : []),
   ];
-  const view = ({ logs, retentionSeconds }) => {
-    const log = findNamed(logs, id);
+  const view = (/** @type {any} */ list) => {
+    const log = findNamed(list.logs, id);
     if (!log) return head(["The event log ", h("span.mono", visible(id)), " does not exist."]);
     if (group) return groupView(log, group, refresher(visit));
     return [
       head(
         ["The log ", h("span.mono", log.name), ` has ${count(log.events, "event")}. `, describeGroups(log.groups)],
-        `Its size is ${bytes(log.bytes)}. Events expire after ${duration(retentionSeconds)}, read or not.`,
+        `Its size is ${bytes(log.bytes)}. ${describeRetention(list)}`,
         log.name !== BUILT_IN && deleteButton({ name: log.name, type: "eventLog" }),
       ),
       missingPartitionsView(log),
@@ -167,7 +168,7 @@ function groupView(log, name, refresh) {
     facts("facts.figures", [
       ["Unread events", number(lagEvents)],
       ["Behind", duration(lagSeconds)],
-      ["First unread event expires", expiryTime ? describeDeadline(expiryTime) : "–"],
+      ["Retention of the first one ends", expiryTime ? describeDeadline(expiryTime) : "–"],
       ["Expired unread", h(expiredEvents ? "span.bad-text" : "span", number(expiredEvents))],
     ]),
     section(
@@ -187,7 +188,7 @@ function groupView(log, name, refresh) {
 /** @param {any} group */
 function describeFix({ receivers, partitions }) {
   if (!receivers)
-    return "Start the back end before its events expire. If it no longer has to read them, an owner can end this warning with Forget.";
+    return "Start the back end before its events are deleted. If it no longer has to read them, an owner can end this warning with Forget.";
   return partitions.some((it) => it.lagEvents && !it.receivers)
     ? "Some partitions have no receiver. Check that all instances of the back end are running."
     : "The receivers have not caught up. If the lag keeps growing, check the back end, or start more instances of it.";

@@ -27,14 +27,15 @@ export function eventLogs(visit) {
   const list = visit.poll(readLogs, 3);
   const kafkaGroups = kafkaGroupList(visit);
   const refresh = refresher(visit);
-  const view = ({ logs, retentionSeconds }) => {
+  const view = (/** @type {any} */ list) => {
+    const { logs } = list;
     const used = logs.flatMap(({ groups }) => groups).filter((it) => it.state !== "unused");
     const amqp = listAmqpGroups(used);
     // Each AMQP group exists in each log. One that reads none is listed with the built-in log.
     const unused = listAmqpGroups(logs[0].groups).filter(({ name }) => !amqp.some((it) => it.name === name));
     return [
       head(describeGroups(used), [
-        `Back ends read these logs with an Event Hubs or Kafka client. Events expire after ${duration(retentionSeconds)}, read or not. `,
+        `Back ends read these logs with an Event Hubs or Kafka client. ${describeRetention(list)} `,
         hasRole("owner") && h("a.link", { href: address("settings", { q: "events." }) }, "Change the limits"),
       ]),
       section(
@@ -71,6 +72,7 @@ export function describeGroups(groups) {
 
 /** @param {any} group */
 export function describeGroup({ name, log, protocol, state: current, behindSince, lagSeconds }) {
+  if (current === "neverRead" && name !== "$Default") return [h("span.mono", visible(name)), " has never read."];
   if (current === "neverRead") return ["Nobody has read ", h("span.mono", log), " yet."];
   const reading = behindSince ? `is ${duration(lagSeconds)} behind in` : "keeps up with";
   const text = { unused: "does not read", stopped: "has stopped reading", reading }[current];
@@ -81,6 +83,12 @@ export function describeGroup({ name, log, protocol, state: current, behindSince
     h("span.mono", log),
     ".",
   ];
+}
+
+/** @param {any} list the reply of /eventLogs */
+export function describeRetention({ retentionSeconds, keepsUnread }) {
+  const exception = keepsUnread ? ". Unread ones stay longer while the disks have room" : ", read or not";
+  return `Events expire after ${duration(retentionSeconds)}${exception}.`;
 }
 
 /** @param {any} log */

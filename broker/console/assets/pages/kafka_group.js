@@ -37,7 +37,7 @@ export function kafkaGroup(visit) {
         groupButtons(group, refresher(visit)),
       ),
       facts("facts.figures", [
-        ["Unread events", number(events)],
+        ["Unread events", countOffsets(group) ? number(events) : "Unknown"],
         ["Behind", duration(seconds)],
         ["Expired unread", h(expired ? "span.bad-text" : "span", number(expired))],
         ["Group and offsets expire", group.expiryTime && describeDeadline(group.expiryTime)],
@@ -97,7 +97,7 @@ function offsetsView({ log, partitions, behindSince }) {
         ? state("good", h("span.wrap", visible(it.receiver)))
         : state(behindSince && it.lagEvents ? "warn" : "off", "No member"),
       it.sequenceNumber ?? h("span.quiet", "none"),
-      number(it.lagEvents),
+      it.sequenceNumber == null && !it.lagEvents ? h("span.quiet", "unknown") : number(it.lagEvents),
       duration(it.lagSeconds),
     ],
   });

@@ -70,7 +70,14 @@ export function kafkaClientsTab(visit, log) {
 function connectView(log, port) {
   const { entity, connectionString } = describeAccess(log);
   const server = `${app.access.hostname}:${port ?? DEFAULT_PORT}`;
-  const common = [`bootstrap.servers=${server}`, "security.protocol=SASL_SSL", "sasl.mechanism=PLAIN"];
+  const common = [
+    `bootstrap.servers=${server}`,
+    "group.id=my-back-end",
+    // With the default, a client skips the stored events of each partition in which its group has no offset.
+    "auto.offset.reset=earliest",
+    "security.protocol=SASL_SSL",
+    "sasl.mechanism=PLAIN",
+  ];
   const clients = {
     "librdkafka and kcat": [
       "sasl.username=$ConnectionString",
@@ -94,7 +101,7 @@ function connectView(log, port) {
       h(
         "p.empty",
         sentence(
-          "Replace KEY with the key that `ironhub policy show service` prints. The file `ca.pem` is in the data directory of the hub. With a certificate of a public authority, omit the `ssl` settings.",
+          "Give each back end its own `group.id`. Replace KEY with the key that `ironhub policy show service` prints. The file `ca.pem` is in the data directory of the hub. With a certificate of a public authority, omit the `ssl` settings.",
         ),
       ),
     ),

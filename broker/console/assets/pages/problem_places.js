@@ -24,6 +24,11 @@ const PLACES = {
   },
   EndpointFailing: endpoint,
   EndpointPaused: endpoint,
+  DeadLetters: (id) => ["dead letters", address("endpoint", { id, tab: "dead-letters" }), "owner"],
+  EventsOverdue: (subject) => {
+    const [id, reader] = subject.split("/");
+    return reader && reader !== "dead-letters" ? PLACES.ConsumerBehind(subject) : endpoint(id);
+  },
   MessagesDropped: endpoint,
   TopicMessagesDropped: () => ["drops", address("topics", { tab: "refusals" })],
   RetainedLimit: () => ["refusals", address("topics", { tab: "refusals" })],

@@ -24,6 +24,18 @@ function describeRest({ fallbackRoute }, { source }) {
   return `Those that match no other route ${isCaught ? "go to the event log events" : "are acknowledged and dropped"}.`;
 }
 
+/** Whether a route leaves no telemetry for the fallback route. @param {any} route */
+export function selectsAll({ isEnabled, source, condition }) {
+  return isEnabled && source === "DeviceMessages" && ["", "true"].includes(condition.trim().toLowerCase());
+}
+
+/** Whether a route ends the telemetry that the fallback route sends to the event log. @param {any} routing @param {any} route */
+function starvesEvents({ routes, fallbackRoute }, route) {
+  const others = routes.filter((it) => it.name !== route.name);
+  const feeds = route.endpointNames.some((name) => isSame(name, "events"));
+  return fallbackRoute.isEnabled && selectsAll(route) && !feeds && !others.some(selectsAll);
+}
+
 /** @param {any} routing @param {any} route */
 export function deleteRoute(routing, route) {
   const { name } = route;
@@ -79,6 +91,9 @@ export async function editRoute(id, refresh) {
         type: "checkboxes",
         options: routing.endpoints.map(({ name }) => name),
         value: route?.endpointNames,
+        hint:
+          routing.fallbackRoute.isEnabled &&
+          "The fallback route skips the messages that this route selects. Select events, too, if its readers need them.",
       },
       { name: "isEnabled", label: "Enabled", type: "checkbox", value: route?.isEnabled ?? true },
     ],
@@ -99,6 +114,9 @@ export async function editRoute(id, refresh) {
       ask(
         [
           removed.length && `This route then sends nothing more to ${removed.join(" and ")}.`,
+          starvesEvents(routing, { ...rest, name, endpointNames: endpoints }) &&
+            !(route && starvesEvents(routing, route)) &&
+            "This route selects all telemetry, so the fallback route then sends nothing to the event log events, and its readers miss these messages. To keep them, also select events.",
           selectsOthers && `Messages may no longer follow this route. ${describeRest(routing, route)}`,
         ]
           .filter(Boolean)

@@ -30,11 +30,26 @@ import {
 } from "./destinations.js";
 import { createEndpoint } from "./endpoint_forms.js";
 import { problemsView } from "./overview.js";
-import { SOURCES, deleteEnrichment, deleteRoute, editEnrichment, editRoute, toggleFallback } from "./route_forms.js";
+import {
+  SOURCES,
+  deleteEnrichment,
+  deleteRoute,
+  editEnrichment,
+  editRoute,
+  selectsAll,
+  toggleFallback,
+} from "./route_forms.js";
 import { testForm } from "./route_test.js";
 
 const FALLBACK = "$fallback";
-const PROBLEMS = ["EndpointFailing", "EndpointPaused", "MessagesDropped", "ConsumerBehind"];
+const PROBLEMS = [
+  "EndpointFailing",
+  "EndpointPaused",
+  "DeadLetters",
+  "EventsOverdue",
+  "MessagesDropped",
+  "ConsumerBehind",
+];
 const TABS = {
   routes: { label: "Routes", open: routesTab, command: "ironhub route list" },
   enrichments: { label: "Enrichments", open: enrichmentsTab, command: "ironhub route show" },
@@ -84,6 +99,9 @@ function describeTroubles() {
 /** @param {any} routing */
 function describeRoutes({ routes, fallbackRoute }) {
   const enabled = routes.filter(({ isEnabled }) => isEnabled).length;
+  const all = routes.find(selectsAll);
+  if (all)
+    return ["The route ", h("span.mono", all.name), ` sends all telemetry to ${all.endpointNames.join(" and ")}.`];
   return [
     enabled
       ? `${capital(word(enabled))} ${enabled === 1 ? "route selects" : "routes select"} messages. All others `

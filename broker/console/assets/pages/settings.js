@@ -3,15 +3,22 @@
 import { call } from "../parts/api.js";
 import { button, currentTab, head, section, segmented, tabs, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { capital, command, count, hasWords, number, word } from "../parts/format.js";
+import { bytes, capital, command, count, hasWords, number, word } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { GROUPS, describeValue, listSettings } from "../parts/setting_texts.js";
 import { valueAt } from "../parts/twin.js";
 
 /** The settings that delete data or cut off devices. @type {Record<string, () => string | Promise<string>>} */
 const EFFECTS = {
-  "events.retention_hours": () => "A shorter time deletes all older events for good, also unread ones.",
-  "events.retention_bytes": () => "A smaller size deletes the oldest events for good, also unread ones.",
+  "events.retention_hours": () =>
+    "A shorter time deletes all older events for good, except those that the hub keeps for a reader.",
+  "events.retention_bytes": async () => {
+    const { logs } = await call("GET", "/eventLogs");
+    const [events, size] = ["events", "bytes"].map((name) => logs.reduce((sum, it) => sum + it[name], 0));
+    return `A smaller size deletes the oldest events for good, also unread ones. The logs have ${count(events, "event")} with ${bytes(size)} in all partitions together. Messages that wait for an endpoint stay.`;
+  },
+  "events.keep_unread": () =>
+    "While this is off, unread events, waiting messages and dead letters are deleted at the end of the retention time.",
   "upload.retention_hours": () => "A shorter time deletes all older uploaded files for good.",
   "provisioning.enabled": async () => `While this is off, devices cannot register: ${await countRegistered()}.`,
   "provisioning.id_scope": async () =>
@@ -130,9 +137,10 @@ function settingView(setting, refresh) {
 function change(setting, refresh) {
   const { key, title, description, type, enum: choices, minimum, maximum, value: current } = setting;
   const options = type === "boolean" ? { true: "On", false: "Off" } : choices;
+  const [least, zero] = setting.anyOf ? [setting.anyOf[0].minimum, ", or 0 for no limit"] : [minimum, ""];
   const range =
     type === "integer"
-      ? `At least ${number(minimum)}${maximum < Number.MAX_SAFE_INTEGER ? `, at most ${number(maximum)}` : ""}. `
+      ? `At least ${number(least)}${maximum < Number.MAX_SAFE_INTEGER ? `, at most ${number(maximum)}` : zero}. `
       : type === "array"
         ? "Separated by commas. "
         : "";

@@ -193,6 +193,7 @@ function fieldView(field, value, change) {
           checked ? [...value, option] : value.filter((it) => it !== option),
         ),
       ),
+      hint && h("p", h("small.quiet", hint)),
     );
   }
   const id = `field-${name}`;

@@ -22,6 +22,7 @@ export const GROUPS = {
 const TEXTS = {
   "events.retention_hours": ["Keep events for"],
   "events.retention_bytes": ["Keep events up to", "Unlimited"],
+  "events.keep_unread": ["Keep unread events longer"],
   "events.max_lag_seconds": ["Warn when events stay unread for"],
   "kafka.headers": ["Headers of Kafka records"],
   "kafka.advertise_port": ["Port for Kafka clients", "The port of the listener"],

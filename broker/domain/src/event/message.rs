@@ -18,8 +18,9 @@ impl AppProperty {
     /// Whether only the hub may set a property with this name. For example, `iothub-connection-device-id` tells
     /// consumers who sent a message. Frontends remove such properties from messages of devices.
     pub fn is_reserved(name: &str) -> bool {
-        const PREFIX: &str = "iothub-connection-";
-        name.get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
+        ["iothub-connection-", "iothub-deadletter-"].iter().any(|prefix| {
+            name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+        })
     }
 }
 

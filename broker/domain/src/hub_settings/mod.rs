@@ -21,6 +21,7 @@ use crate::limits::{
     METHOD_PAYLOAD_BYTES_MAX, METHOD_PAYLOAD_BYTES_MAX_CLASSIC, PARTITIONS_DEFAULT, TwinLimits,
 };
 use crate::topics::TopicSettings;
+use crate::version::ClusterVersion;
 
 pub use notices::NoticeSettings;
 pub use provisioning::ProvisioningSettings;
@@ -39,6 +40,8 @@ pub struct HubSettings {
     pub events_retention_hours: u64,
     /// `events.retention_bytes`: maximum size of the events in each partition; `None` is unlimited.
     pub events_retention_bytes: Option<u64>,
+    /// `events.keep_unread`: whether events outlive the retention time while a reader needs them and the disks have room.
+    pub events_keep_unread: bool,
     /// `events.max_lag_seconds`: a consumer group is behind if its oldest unread event is older.
     pub events_lag_seconds_max: u64,
     /// `query.indexed_tags`: the paths of indexed tags, sorted.
@@ -108,6 +111,7 @@ impl Default for HubSettings {
             partitions: PARTITIONS_DEFAULT,
             events_retention_hours: 24,
             events_retention_bytes: None,
+            events_keep_unread: true,
             events_lag_seconds_max: 120,
             indexed_tags: Vec::new(),
             mqtt_sas_grace_seconds: 600,
@@ -172,6 +176,15 @@ pub struct Difference {
     pub to: Value,
 }
 
+impl Difference {
+    /// The version from which all nodes understand the new value.
+    pub fn required_version(&self) -> ClusterVersion {
+        let is_long = self.setting.key == "events.retention_hours"
+            && self.to.as_u64() > Some(table::WEEK_HOURS);
+        if is_long { ClusterVersion::V0_3 } else { self.setting.since }
+    }
+}
+
 impl HubSettings {
     /// Returns the settings after a change. `changes` has the structure of the configuration file, and settings that it
     /// does not contain keep their value. A value can also be text as on the command line, and null or `default` restores
@@ -196,14 +209,18 @@ impl HubSettings {
         Ok(updated)
     }
 
-    /// Reads the stored document. Skips unknown keys, because a newer version may have written them.
+    /// Reads the stored document. Skips unknown keys, because a newer version may have written them. A limit below
+    /// its minimum, which version 0.2 accepts, counts as none.
     pub fn parse(document: &[u8]) -> Result<Self, SettingError> {
         let members: Map<String, Value> =
             serde_json::from_slice(document).map_err(|_| SettingError::NotAnObject)?;
         let mut settings = Self::default();
         for (key, value) in flatten(&members) {
             if let Ok(setting) = Setting::find(&key) {
-                setting.write(&mut settings, value)?;
+                match setting.write(&mut settings, value) {
+                    Err(_) if matches!(setting.rule, Rule::Limit(_)) => {}
+                    written => written?,
+                }
             }
         }
         Ok(settings)

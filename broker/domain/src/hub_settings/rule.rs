@@ -17,6 +17,8 @@ const NAMES_MAX: usize = 32;
 pub enum Rule {
     /// An integer.
     Number(RangeInclusive<u64>),
+    /// An integer with this minimum, or 0 for no limit.
+    Limit(u64),
     /// `true` or `false`.
     Flag,
     /// One of these texts.
@@ -40,12 +42,12 @@ impl Rule {
     pub(super) fn normalize(&self, value: &Value) -> Option<Value> {
         match self {
             Self::Number(allowed) => {
-                let number = match value {
-                    Value::String(text) => text.trim().parse().ok()?,
-                    value => value.as_u64()?,
-                };
-                allowed.contains(&number).then(|| number.into())
+                read_number(value).filter(|number| allowed.contains(number)).map(Value::from)
             }
+            Self::Limit(min) => match read_number(value)? {
+                0 => Some(Value::Null),
+                number => (number >= *min).then(|| number.into()),
+            },
             Self::Flag => match value {
                 Value::Bool(_) => Some(value.clone()),
                 Value::String(text) => text.trim().parse::<bool>().ok().map(Value::from),
@@ -74,6 +76,7 @@ impl Rule {
                 (min, u64::MAX) => format!("an integer of at least {min}"),
                 (min, max) => format!("between {min} and {max}"),
             },
+            Self::Limit(min) => format!("an integer of at least {min}, or 0 for no limit"),
             Self::Flag => "true or false".into(),
             Self::OneOf(texts) => texts.join(" or "),
             Self::Url => "a URL that starts with https://".into(),
@@ -85,6 +88,13 @@ impl Rule {
                 format!("at most {INDEXED_TAGS_MAX} paths such as floor or location.building")
             }
         }
+    }
+}
+
+fn read_number(value: &Value) -> Option<u64> {
+    match value {
+        Value::String(text) => text.trim().parse().ok(),
+        value => value.as_u64(),
     }
 }
 

@@ -7,11 +7,13 @@ use serde_json::{from_value, json};
 use super::HubSettings;
 use super::rule::Rule;
 use super::setting::Setting;
-use crate::limits::{C2D_TTL_MS_MAX, PARTITIONS_MAX};
+use crate::limits::{C2D_TTL_MS_MAX, D2C_MESSAGE_BYTES_MAX, PARTITIONS_MAX};
 use crate::version::ClusterVersion;
 
-/// Valid retention times of events in hours: up to a week.
-const RETENTION_HOURS: RangeInclusive<u64> = 1..=7 * 24;
+/// The longest retention time of version 0.2.
+pub(super) const WEEK_HOURS: u64 = 7 * 24;
+/// Valid retention times of events in hours: up to a year.
+const RETENTION_HOURS: RangeInclusive<u64> = 1..=366 * 24;
 /// Valid TTLs of cloud-to-device messages, feedback and file notifications in seconds (device-protocols.md 6.2).
 const TTL_SECONDS: RangeInclusive<u64> = 60..=C2D_TTL_MS_MAX / 1000;
 /// Valid lock times of feedback and file notifications in seconds.
@@ -63,13 +65,22 @@ pub const SETTINGS: &[Setting] = &[
     setting!(
         "events.retention_bytes",
         events_retention_bytes,
-        Rule::Number(0..=u64::MAX),
+        Rule::Limit(D2C_MESSAGE_BYTES_MAX as u64),
         "maximum size of the events in each partition, in bytes"
     ),
+    Setting {
+        since: ClusterVersion::V0_3,
+        ..setting!(
+            "events.keep_unread",
+            events_keep_unread,
+            Rule::Flag,
+            "keep unread events beyond the retention time while the disks have room"
+        )
+    },
     since_v0_2(setting!(
         "events.max_lag_seconds",
         events_lag_seconds_max,
-        Rule::Number(1..=*RETENTION_HOURS.end() * 3600),
+        Rule::Number(1..=WEEK_HOURS * 3600),
         "lag of a consumer group above which the hub reports a problem, in seconds"
     )),
     setting!(

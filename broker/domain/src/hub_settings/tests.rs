@@ -34,6 +34,7 @@ fn every_setting_can_be_changed_and_restored() {
                 json!(allowed.start())
             }
             Rule::Number(allowed) => json!(2_000_000_u64.clamp(*allowed.start(), *allowed.end())),
+            Rule::Limit(min) => json!(min),
             Rule::Flag => json!(setting.read(&default) != true),
             Rule::OneOf(texts) => json!(texts[1]),
             Rule::HostName => json!("hub.example.net"),
@@ -71,7 +72,7 @@ fn changes_have_the_structure_of_the_configuration_file() {
     assert_eq!(updated.indexed_tags, ["a.b", "floor"]);
     assert_eq!(
         updated.to_json()["events"],
-        json!({"retention_hours": 48, "retention_bytes": null, "max_lag_seconds": 120})
+        json!({"retention_hours": 48, "retention_bytes": null, "keep_unread": true, "max_lag_seconds": 120})
     );
     assert_eq!(updated.with_changes(&updated.to_json()).unwrap(), updated);
 }
@@ -96,10 +97,14 @@ fn errors_name_the_key_and_the_solution() {
         ("hostname", json!("other"), "is localhost since the hub was created"),
         ("hub.partitions", json!(8), "is 4 since the hub was created"),
         ("hub.partitions", json!(1025), "must be between 1 and 1024, found 1025"),
-        ("events.retention_hours", json!(0), "must be between 1 and 168, found 0"),
-        ("events.retention_hours", json!(1.5), "must be between 1 and 168, found 1.5"),
+        ("events.retention_hours", json!(0), "must be between 1 and 8784, found 0"),
+        ("events.retention_hours", json!(1.5), "must be between 1 and 8784, found 1.5"),
         ("events.retention_hours", json!("soon"), "must be a duration such as"),
-        ("events.retention_bytes", json!(-1), "must be an integer of at least 0, found -1"),
+        (
+            "events.retention_bytes",
+            json!(5),
+            "must be an integer of at least 262144, or 0 for no limit, found 5",
+        ),
         ("c2d.default_ttl_seconds", json!(172_801), "must be between 60 and 172800, found 172801"),
         ("upload.retention_hours", json!(0), "must be an integer of at least 1, found 0"),
         ("upload.notifications", json!("yes"), "must be true or false, found yes"),
@@ -127,4 +132,25 @@ fn unknown_keys_of_the_stored_document_are_skipped() {
     let stored = br#"{"c2d": {"default_ttl_seconds": 60, "new": 1}, "newer": [{}]}"#;
     let expected = HubSettings { c2d_ttl_seconds: 60, ..HubSettings::default() };
     assert_eq!(HubSettings::parse(stored).unwrap(), expected);
+}
+
+#[test]
+fn a_size_limit_of_zero_is_no_limit_and_neither_is_a_stored_one_that_holds_no_message() {
+    let limited = HubSettings { events_retention_bytes: Some(1 << 30), ..HubSettings::default() };
+    let changed = limited.with_changes(&json!({"events.retention_bytes": 0})).unwrap();
+    assert_eq!(changed.events_retention_bytes, None);
+    for (stored, limit) in [(0, None), (5, None), (1 << 20, Some(1 << 20))] {
+        let document = json!({"events": {"retention_bytes": stored}}).to_string();
+        assert_eq!(HubSettings::parse(document.as_bytes()).unwrap().events_retention_bytes, limit);
+    }
+}
+
+#[test]
+fn a_retention_of_more_than_a_week_waits_for_all_nodes() {
+    let default = HubSettings::default();
+    for (hours, minor) in [(168, 1), (169, 3)] {
+        let changed = default.with_changes(&json!({"events.retention_hours": hours})).unwrap();
+        let version = default.differences(&changed)[0].required_version();
+        assert_eq!(version, crate::version::ClusterVersion::new(0, minor));
+    }
 }

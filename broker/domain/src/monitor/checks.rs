@@ -256,8 +256,20 @@ pub(super) const CHECKS: &[Check] = &[
     })
     .after(70),
     check(
+        "EventsOverdue",
+        "Repair the reader, or remove it. These events are deleted when a disk runs short of space.",
+        |window| {
+            each(window.now.sums_by("ironhub_events_overdue", "reader"), |reader, count| {
+                let reader = reader.replace('`', "'");
+                (count > 0.0).then(|| {
+                    format!("Events that wait for `{reader}` beyond their retention time: {count}")
+                })
+            })
+        },
+    ),
+    check(
         "MessagesDropped",
-        "Repair the endpoint, and give it a dead-letter endpoint.",
+        "Repair the endpoint. `ironhub loss list` shows how many it has lost.",
         |window| {
             each(window.increases_by("ironhub_routing_dropped_total", "endpoint"), |endpoint, _| {
                 Some(format!("Messages for the endpoint `{endpoint}` were dropped"))

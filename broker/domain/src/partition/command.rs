@@ -48,6 +48,11 @@ pub enum Command {
         /// The right time.
         time: UnixMs,
     },
+    /// Lets the numbers of a log that never had events start above those of all logs before `time`, as after a restore. Since version 0.3.
+    StartStream {
+        stream: Stream,
+        time: UnixMs,
+    },
     /// Moves the cursor of a log: the position up to which its events were delivered to the endpoint.
     MoveCursor {
         stream: Stream,
@@ -219,6 +224,7 @@ fn dispatch<R: Records>(command: Command, records: &mut R) -> ApplyResult<R> {
             log.last_enqueued = log.last_enqueued.min(time);
             Ok(Outcome::Done)
         }
+        Command::StartStream { stream, time } => Ok(streams::start(stream, time, records)),
         Command::MoveCursor { stream, sequence } => streams::move_cursor(stream, sequence, records),
         Command::PutHub(hub) => hub::put(&hub, records),
         Command::PutPolicies(policies) => hub::put_policies(&policies, records),

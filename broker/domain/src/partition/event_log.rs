@@ -2,7 +2,7 @@
 //!
 //! Events are numbered in batches, without decoding them. The offset of an event is the offset of its batch, plus the
 //! position of the event within the encoded batch. Offsets therefore increase strictly, and tell the size of all
-//! preceding events. Only a restore leaves a [`Gap`] in offsets and sequence numbers, so never subtract them.
+//! preceding events. A restore, and a log that replaces a deleted one, leave a [`Gap`] in offsets and sequence numbers, so never subtract them.
 
 use std::ops::Range;
 
@@ -18,6 +18,11 @@ pub struct Stream(pub u32);
 impl Stream {
     /// The log of the built-in endpoint, `events`.
     pub const BUILT_IN: Self = Self(0);
+
+    /// The log for the dead letters of the endpoint with this log, unless it names another one. Since version 0.3.
+    pub const fn dead_letters(self) -> Self {
+        Self(self.0 | 1 << 31)
+    }
 }
 
 /// The counters of an event log. They are stored as one record.

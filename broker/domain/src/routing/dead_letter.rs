@@ -1,4 +1,5 @@
-//! Dead letters: messages that an endpoint did not accept, with four more properties at their end.
+//! Dead letters: messages that an endpoint did not accept, with four more properties at their end. Their names are
+//! [reserved](AppProperty::is_reserved), so a device cannot imitate a dead letter.
 
 use crate::event::{AppProperty, D2cMessage};
 use crate::time::UnixMs;

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use base64::Engine as _;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use serde::{Deserialize, Serialize};
 
 use super::blob_name::BlobNameFormat;
@@ -48,7 +51,7 @@ pub struct Webhook {
     #[serde(rename = "timeoutInSeconds")]
     pub timeout_seconds: u64,
     /// The maximum number of delivery attempts. After that, the message becomes a dead letter. With `None`, attempts continue
-    /// until the retention time ends.
+    /// while the hub has the message.
     #[serde(rename = "maxDeliveryCount", skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u64>,
     /// The delay before the first retry. Each further delay is twice as long.
@@ -57,7 +60,8 @@ pub struct Webhook {
     /// The maximum delay between attempts.
     #[serde(rename = "maxRetryDelayInSeconds")]
     pub pause_seconds_max: u64,
-    /// The endpoint for dead letters, which must be an event log or a container. `None` discards them.
+    /// The endpoint for dead letters, which must be an event log or a container. With `None`, they stay in a log
+    /// of this webhook.
     #[serde(rename = "deadLetterEndpointName", skip_serializing_if = "Option::is_none")]
     pub dead_letters: Option<String>,
     /// See [`EndpointKind::is_paused`].
@@ -65,7 +69,20 @@ pub struct Webhook {
     pub is_paused: bool,
 }
 
+/// Prefix of secrets in base64 (Standard Webhooks 1.0.0).
+const ENCODED_SECRET: &str = "whsec_";
+
 impl Webhook {
+    /// The key for the signatures. `None` if the secret claims to be base64, but is not.
+    pub fn key(&self) -> Option<Vec<u8>> {
+        let Some(text) = self.secret.strip_prefix(ENCODED_SECRET) else {
+            return Some(self.secret.as_bytes().to_vec());
+        };
+        // As lenient as the reference libraries.
+        let config = NO_PAD.with_decode_allow_trailing_bits(true);
+        GeneralPurpose::new(&STANDARD, config).decode(text.trim_end_matches('=')).ok()
+    }
+
     /// Masks the secrets of the request in the text of a response, because some servers echo it.
     pub fn mask_secrets(&self, text: &str) -> String {
         /// Shorter words, such as `Bearer`, are no secrets, and occur by chance.
@@ -149,21 +166,12 @@ impl EndpointKind {
         }
     }
 
-    /// The name of the endpoint that gets the undeliverable messages.
+    /// The name of the endpoint that gets the undeliverable messages, unless they stay with this one.
     pub fn dead_letters(&self) -> Option<&str> {
         match self {
             Self::Webhook(webhook) => webhook.dead_letters.as_deref(),
             Self::Postgres(postgres) => Some(&postgres.dead_letters),
             Self::EventLog | Self::Storage(_) => None,
-        }
-    }
-
-    /// The age at which a message is given up. It must become a dead letter before the retention deletes it.
-    pub fn age_ms_max(&self, retention_ms: u64) -> u64 {
-        if self.dead_letters().is_some() && !self.is_paused() {
-            retention_ms / 10 * 9
-        } else {
-            retention_ms
         }
     }
 

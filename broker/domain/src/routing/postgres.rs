@@ -109,12 +109,14 @@ pub struct DatabaseUrl {
     pub requires_channel_binding: bool,
 }
 
-/// With TLS, the hub always verifies the certificate and the host name.
+/// With TLS, the hub always verifies the certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SslMode {
     Disable,
     Prefer,
     Require,
+    /// Like `Require`, but a certificate of a private authority may have any host name.
+    VerifyCa,
 }
 
 impl DatabaseUrl {
@@ -157,9 +159,8 @@ impl DatabaseUrl {
             match parameter {
                 "sslmode=disable" => ssl_mode = SslMode::Disable,
                 "sslmode=prefer" => ssl_mode = SslMode::Prefer,
-                "sslmode=require" | "sslmode=verify-ca" | "sslmode=verify-full" => {
-                    ssl_mode = SslMode::Require
-                }
+                "sslmode=require" | "sslmode=verify-full" => ssl_mode = SslMode::Require,
+                "sslmode=verify-ca" => ssl_mode = SslMode::VerifyCa,
                 "channel_binding=require" => requires_channel_binding = true,
                 _ => return Err(PARAMETERS),
             }
@@ -175,7 +176,7 @@ impl DatabaseUrl {
     }
 }
 
-const PARAMETERS: &str = "may have only the parameters sslmode (disable, prefer, require or verify-full) and channel_binding=require; \
+const PARAMETERS: &str = "may have only the parameters sslmode (disable, prefer, require, verify-ca or verify-full) and channel_binding=require; \
     the hub takes certificates from --outbound-ca-file";
 
 fn decode(text: &str) -> Result<String, &'static str> {

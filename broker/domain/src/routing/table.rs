@@ -5,8 +5,9 @@ use super::endpoint::Endpoint;
 use super::route::{BUILT_IN, Routing};
 use super::view::MessageView;
 use crate::error::{HubError, refuse};
-use crate::event::MessageSource;
+use crate::event::{D2cMessage, MessageSource};
 use crate::query::{Condition, Datum, Dialect, Expression, Step};
+use crate::time::UnixMs;
 
 /// An endpoint to which a message is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -162,6 +163,25 @@ impl RoutingTable {
         destinations
     }
 
+    /// Whether a route selects the message for some sender.
+    pub fn may_route(&self, source: MessageSource, message: &D2cMessage, now: UnixMs) -> bool {
+        const OF_SENDER: [&str; 6] = [
+            "$twin",
+            "$connectionDeviceId",
+            "$connectionModuleId",
+            "$connectionDeviceGenerationId",
+            "$connectionAuthMethod",
+            "$dt-dataschema",
+        ];
+        let view = MessageView::new(message, None, now, None);
+        self.routes.iter().filter(|route| route.source == source).any(|route| {
+            route.condition.as_ref().is_none_or(|condition| {
+                condition.is_met(&view)
+                    || OF_SENDER.iter().any(|name| condition.expression().reads(name))
+            })
+        })
+    }
+
     /// The matching routes, as indexes of [`Routing::routes`]. The fallback route is not included.
     pub fn matches(
         &self,
@@ -171,8 +191,7 @@ impl RoutingTable {
         self.routes_of(source, message).map(|route| route.index)
     }
 
-    /// The enrichments for an endpoint. The caller adds them to the message, and drops it if it becomes larger than
-    /// [`D2C_MESSAGE_BYTES_MAX`](crate::limits::D2C_MESSAGE_BYTES_MAX).
+    /// The enrichments for an endpoint. They do not count towards the size limit of a message.
     pub fn enrich(
         &self,
         destination: Destination,

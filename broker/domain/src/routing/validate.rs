@@ -47,6 +47,22 @@ impl Routing {
         Ok(())
     }
 
+    /// Refuses secrets of webhooks that cannot be decoded, unless `current` has them: a stored document must stay valid.
+    pub fn check_new_secrets(&self, current: &Self) -> Result<(), HubError> {
+        for Endpoint { name, kind } in &self.endpoints {
+            let EndpointKind::Webhook(new) = kind else { continue };
+            let is_stored = current.endpoints.iter().any(
+                |old| matches!(&old.kind, EndpointKind::Webhook(old) if old.secret == new.secret),
+            );
+            if new.key().is_none() && !is_stored {
+                return refuse(format!(
+                    "endpoint {name:?}: a secret that starts with whsec_ must continue in base64"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     /// The index of the endpoint; `None` for the built-in one.
     pub(super) fn find_endpoint(&self, what: &str, name: &str) -> Result<Option<usize>, HubError> {
         if name.eq_ignore_ascii_case(BUILT_IN) {

@@ -227,11 +227,12 @@ impl Packets<'_> {
     /// Refuses one message, or else returns the cause, which ends the connection.
     ///
     /// MQTT 3.1.1 has no refusal. A device is disconnected, as in Azure IoT Hub. An account gets an ordinary PUBACK, because its clients would
-    /// reconnect and send the same message forever.
+    /// reconnect and send the same message forever. It is disconnected, too, if the rules allow a message that the hub cannot store.
     #[cold]
     fn refuse(&mut self, cause: Cause, ack: Option<Ack>) -> Result<(), Cause> {
         let is_above_maximum_qos = matches!(cause, Cause::QoS2) && self.terms.reach == Reach::Hub;
-        let stays = self.device.is_none() || self.version() == Version::V5 && !is_above_maximum_qos;
+        let stays = self.device.is_none() && !matches!(cause, Cause::Hub(_))
+            || self.version() == Version::V5 && !is_above_maximum_qos;
         let Some(code) = cause.refusal_code().filter(|_| stays) else { return Err(cause) };
         reports::record_message(&cause, code, self.key(), self.topics.client());
         let Some(ack) = ack.map(|ack| Ack { code, ..ack }) else { return Ok(()) };

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use ironhub_domain::HubError;
 use ironhub_domain::event::AuthMethod;
+use ironhub_domain::limits::D2C_MESSAGE_BYTES_MAX;
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::topics::{
     AccessList, Completion, ConnectionState, DropReason, EndReason, FilterOutcome, Goodbye, Grants,
@@ -29,6 +30,7 @@ use super::write_buffer::WriteBuffer;
 use super::{MqttContext, reports};
 use crate::device_log::{Client, Protocol};
 use crate::metrics::topics::{count_delivered, count_drops};
+use crate::mqtt_properties;
 use crate::router::request::D2cReply;
 use crate::router::{RetainedReservation, Router, TopicSession};
 
@@ -186,8 +188,13 @@ impl Publisher {
         if Arc::as_ptr(&access) != self.access.as_ptr() {
             (self.access, self.grants) = (Arc::downgrade(&access), access.grants(&self.key.owner));
         }
+        let size = message.payload.len() + message.properties.len();
         if !self.grants.allows(&self.key, TopicAction::Publish, &message.topic) {
             Err(Cause::NotAllowed(shorten(&message.topic)))
+        } else if size > D2C_MESSAGE_BYTES_MAX
+            && router.may_route(&mqtt_properties::to_routed(message, &self.key.client_id))
+        {
+            Err(HubError::MessageTooLarge { size, max: D2C_MESSAGE_BYTES_MAX }.into())
         } else if message.retain {
             let reservation = router.reserve_retained(&self.key.owner, message);
             reservation.map(Some).ok_or_else(|| Cause::RetainedQuota(shorten(&message.topic)))

@@ -32,6 +32,8 @@ pub(crate) struct NodeCondition {
     pub(crate) memory: Arc<ClientMemory>,
     /// Write limits of devices while disk space is scarce.
     pub(crate) disk: Arc<DiskShares>,
+    /// The bytes that events beyond their retention time must free.
+    pub(crate) disk_shortage: Arc<std::sync::atomic::AtomicU64>,
     pub(crate) lease: Arc<FactsLease>,
     pub(crate) rounds: Arc<Rounds>,
     pub(crate) twin_turns: Arc<TwinTurns>,

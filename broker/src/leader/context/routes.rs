@@ -1,12 +1,12 @@
 //! Routing of messages and events to the logs of endpoints. The destinations are determined before a command is
 //! proposed, so a slow endpoint never delays an acknowledgement.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use ironhub_cluster::partition::limits::COMMAND_BYTES_MAX;
-use ironhub_domain::HubError;
 use ironhub_domain::event::{AppProperty, D2cMessage, MessageSource, Origin, TableKey};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::{D2C_MESSAGE_BYTES_MAX, ROUTING_ENDPOINTS_MAX};
@@ -34,6 +34,8 @@ pub(crate) struct Routes {
     table: RoutingTable,
     /// By the index of the endpoint in the table.
     streams: Vec<Stream>,
+    /// The log of an endpoint, and an event log that was its dead-letter endpoint.
+    former_dead_letters: Vec<(Stream, Stream)>,
 }
 
 /// A copy of a message for one event log.
@@ -45,7 +47,14 @@ struct RoutedMessage {
 impl Routes {
     /// `streams` are the logs of the endpoints, in the order of the table.
     pub(crate) fn new(table: RoutingTable, streams: Vec<Stream>) -> Self {
-        Self { table, streams }
+        Self { table, streams, former_dead_letters: Vec::new() }
+    }
+
+    pub(crate) fn with_former_dead_letters(
+        self,
+        former_dead_letters: Vec<(Stream, Stream)>,
+    ) -> Self {
+        Self { former_dead_letters, ..self }
     }
 
     pub(crate) fn table(&self) -> &RoutingTable {
@@ -62,6 +71,14 @@ impl Routes {
         [&[Stream::BUILT_IN], &self.streams[..]].concat()
     }
 
+    /// The same, and the logs that endpoints have for their own dead letters.
+    pub(crate) fn stored_streams(&self) -> Vec<Stream> {
+        self.all_streams()
+            .into_iter()
+            .chain(self.streams.iter().map(|own| own.dead_letters()))
+            .collect()
+    }
+
     /// An endpoint other than the built-in one, with its log.
     pub(crate) fn find(&self, name: &str) -> Option<(&Endpoint, Stream)> {
         self.endpoint_streams().find(|(endpoint, _)| endpoint.is_named(name))
@@ -72,20 +89,41 @@ impl Routes {
         self.find(name).map_or(Stream::BUILT_IN, |(_, stream)| stream)
     }
 
-    /// The log that gets the dead letters of an endpoint.
+    /// The log of the dead-letter endpoint that an endpoint names.
     pub(crate) fn dead_letters(&self, endpoint: &Endpoint) -> Option<Stream> {
         endpoint.kind.dead_letters().map(|name| self.resolve(name))
     }
 
-    /// Whether this is an event log that gets dead letters, and no messages of routes.
+    /// The logs from which the dead letters of an endpoint can be sent again: its own one, and the event logs that it names or has named.
+    pub(crate) fn dead_letter_logs(&self, endpoint: &Endpoint, own: Stream) -> Vec<Stream> {
+        if endpoint.kind == EndpointKind::EventLog {
+            return Vec::new();
+        }
+        let former =
+            self.former_dead_letters.iter().filter(|(of, _)| *of == own).map(|(_, log)| *log);
+        let named = BTreeSet::from_iter(former.chain(self.dead_letters(endpoint)));
+        let is_event_log = |log: &Stream| {
+            self.endpoint_streams()
+                .all(|(other, stream)| stream != *log || other.kind == EndpointKind::EventLog)
+        };
+        named.into_iter().filter(is_event_log).chain([own.dead_letters()]).collect()
+    }
+
+    /// Whether this log gets dead letters, and no messages of routes.
     pub(crate) fn has_only_dead_letters(&self, stream: Stream) -> bool {
+        self.find_waiting(stream).is_some_and(|(_, is_dead)| is_dead)
+    }
+
+    /// The endpoint for which the events after the stored cursor of a log wait, and whether they are dead letters.
+    pub(crate) fn find_waiting(&self, stream: Stream) -> Option<(&Endpoint, bool)> {
         let mut routed = self.table.routing().routes.iter().flat_map(|route| &route.endpoints);
-        self.endpoint_streams()
-            .any(|(endpoint, own)| own == stream && endpoint.kind == EndpointKind::EventLog)
-            && self
-                .endpoint_streams()
-                .any(|(endpoint, _)| self.dead_letters(endpoint) == Some(stream))
-            && !routed.any(|name| self.resolve(name) == stream)
+        let is_routed =
+            stream == Stream::BUILT_IN || routed.any(|name| self.resolve(name) == stream);
+        self.endpoint_streams().find_map(|(endpoint, own)| {
+            let is_dead = !is_routed && self.dead_letter_logs(endpoint, own).contains(&stream);
+            let is_backlog = own == stream && endpoint.kind != EndpointKind::EventLog;
+            (is_dead || is_backlog).then_some((endpoint, is_dead))
+        })
     }
 
     fn stream_of(&self, destination: Destination) -> Option<Stream> {
@@ -116,19 +154,11 @@ impl Routes {
             let Some(stream) = self.stream_of(destination) else { continue };
             let mut message = message.clone();
             let enrichments = self.table.enrich(destination, &view);
-            let is_enriched = !enrichments.is_empty();
             message.properties.extend(
                 enrichments
                     .into_iter()
                     .map(|(name, value)| AppProperty { name, value: Some(value) }),
             );
-            if is_enriched && message.counted_size() > D2C_MESSAGE_BYTES_MAX {
-                meters::enriched_too_large();
-                if is_drop_due(origin, Cause::TooLarge, now) {
-                    record_drop(origin, Cause::TooLarge, "with its enrichments");
-                }
-                continue;
-            }
             // The clients of an account are in many partitions, whose logs all have the same sequence numbers.
             if let Destination::Endpoint(index) = destination
                 && let EndpointKind::Postgres(_) = self.table.endpoints()[index].kind
@@ -190,23 +220,19 @@ impl Routes {
             .collect()
     }
 
-    /// Encodes one message for the logs to which it is routed. Fails if there is one, and the message exceeds its limits.
+    /// Encodes one message for the logs to which it is routed.
     pub(crate) fn encode_batches(
         &self,
         origin: &Origin,
         message: &D2cMessage,
         now: UnixMs,
         twin: Option<&dyn Row>,
-    ) -> Result<Vec<(Stream, Bytes)>, HubError> {
-        if self
-            .table
-            .destinations(origin.source, &MessageView::new(message, Some(origin), now, twin))
-            .is_empty()
-        {
-            return Ok(Vec::new());
+    ) -> Vec<(Stream, Bytes)> {
+        let view = MessageView::new(message, Some(origin), now, twin);
+        if self.table.destinations(origin.source, &view).is_empty() {
+            return Vec::new();
         }
-        message.validate()?;
-        Ok(Self::batches(origin, self.copies(origin, message, None, now, twin), now))
+        Self::batches(origin, self.copies(origin, message, None, now, twin), now)
     }
 
     /// Encodes a change together with its event. The event is stored in all logs to which it is routed.

@@ -1,27 +1,32 @@
 //! The retry policy for webhooks. No I/O.
+//!
+//! A status of the class 4xx does not prove that an event is at fault, because a broken server refuses everything. So the hub gives
+//! up on an event only if the server has accepted another request between two of its refusals.
 
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use ironhub_domain::routing::Webhook;
+use ironhub_domain::time::UnixMs;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc2822;
 
 /// Maximum number of events in one request.
 pub(super) const EVENTS_MAX: usize = 100;
 /// Maximum delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(3600);
-/// Maximum attempts for a single event that the server refuses because of its content. Further attempts would have the
-/// same result.
-const ALONE_MAX: u64 = 3;
+/// Refusals of a single event after which the hub examines the server.
+const REFUSALS_BEFORE_PROBE: u64 = 2;
 
 /// The result of a failed request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     /// The error message.
     pub(super) why: String,
-    /// The server refused the content and is available. A smaller request may succeed.
+    /// The server is available, and the cause may be one of the events.
     pub(super) is_refusal: bool,
-    /// The server will refuse the same content again.
-    pub(super) is_final: bool,
+    /// The status blames the content of the request.
+    pub(super) is_about_content: bool,
     /// The delay that the server requested.
     pub(super) retry_after: Option<Duration>,
 }
@@ -29,19 +34,27 @@ pub(super) struct Failure {
 impl Failure {
     /// There was no response.
     pub(super) fn no_response(why: String) -> Self {
-        Self { why, is_refusal: false, is_final: false, retry_after: None }
+        Self { why, is_refusal: false, is_about_content: false, retry_after: None }
     }
 
     /// A response with an error status. `retry_after` is the value of the header.
-    pub(super) fn status(status: u16, retry_after: Option<&str>) -> Self {
-        let seconds = retry_after.and_then(|text| text.trim().parse().ok());
+    pub(super) fn status(status: u16, retry_after: Option<&str>, now: UnixMs) -> Self {
         Self {
             why: format!("HTTP status {status}"),
-            is_refusal: (400..500).contains(&status) && !matches!(status, 408 | 429),
-            is_final: matches!(status, 400 | 413 | 415 | 422),
-            retry_after: seconds.map(Duration::from_secs),
+            is_refusal: (400..500).contains(&status)
+                && !matches!(status, 401 | 407 | 408 | 425 | 429),
+            is_about_content: matches!(status, 400 | 409 | 413 | 415 | 422),
+            retry_after: retry_after.and_then(|text| parse_retry_after(text.trim(), now)),
         }
     }
+}
+
+/// Reads a number of seconds or a date (RFC 9110 §10.2.3).
+fn parse_retry_after(text: &str, now: UnixMs) -> Option<Duration> {
+    text.parse().ok().map(Duration::from_secs).or_else(|| {
+        let seconds = OffsetDateTime::parse(text, &Rfc2822).ok()?.unix_timestamp();
+        Duration::from_secs(seconds.try_into().ok()?).checked_sub(Duration::from_millis(now.0))
+    })
 }
 
 /// The attempts for the first events of a log.
@@ -50,8 +63,10 @@ pub(super) struct Attempts {
     /// Maximum number of events in the next request.
     size: usize,
     made: u64,
-    /// Attempts with a single event that the server refused because of its content.
+    /// The last attempts in which the server has refused a single event.
     alone: u64,
+    /// The server has accepted another request since the last attempt.
+    is_server_working: bool,
 }
 
 /// The next step after a failure.
@@ -59,13 +74,17 @@ pub(super) struct Attempts {
 pub(super) enum Next {
     /// Retry after this delay.
     Retry(Duration),
-    /// Give up after this number of attempts.
+    /// Find out whether the server accepts other requests. If not, retry after this delay.
+    Probe(Duration),
+    /// The server works, and has refused the event in this number of attempts.
+    Reject(u64),
+    /// The limit of this number of attempts is reached.
     GiveUp(u64),
 }
 
 impl Attempts {
     pub(super) fn new() -> Self {
-        Self { size: EVENTS_MAX, made: 0, alone: 0 }
+        Self { size: EVENTS_MAX, made: 0, alone: 0, is_server_working: false }
     }
 
     /// The maximum number of events for the next request.
@@ -75,13 +94,17 @@ impl Attempts {
 
     /// The request succeeded, so the next one may be larger.
     pub(super) fn on_success(&mut self) {
-        (self.made, self.alone) = (0, 0);
-        self.size = (self.size * 2).min(EVENTS_MAX);
+        *self = Self { size: (self.size * 2).min(EVENTS_MAX), ..Self::new() };
     }
 
-    /// Returns the next step after a failed request with `sent` events. If the server refused the content, the next
-    /// request has half as many events, so that in the end only the refused events are given up. Each of these was part
-    /// of all attempts. `jitter` is between 0 and 1 and reduces the delay by up to half.
+    /// The server has passed the [probe](Next::Probe).
+    pub(super) fn on_probe_passed(&mut self) {
+        self.is_server_working = true;
+    }
+
+    /// Returns the next step after a failed request with `sent` events. After a refusal, the next request has half as many
+    /// events and follows at once, so that the others wait little for a refused one. `jitter` is between 0 and 1 and reduces the
+    /// delay by up to half.
     pub(super) fn on_failure(
         &mut self,
         webhook: &Webhook,
@@ -89,35 +112,34 @@ impl Attempts {
         sent: usize,
         jitter: f64,
     ) -> Next {
-        self.made += 1;
-        self.alone += u64::from(failure.is_final && sent == 1);
-        // A faulty server can refuse everything, so the hub drops an event only if the operator has limited the attempts.
-        let may_skip = webhook.attempts.is_some() || webhook.dead_letters.is_some();
-        if webhook.attempts.is_some_and(|max| self.made >= max)
-            || may_skip && self.alone >= ALONE_MAX
-        {
-            return self.give_up();
-        }
+        let wanted = failure.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
+        let is_server_working = std::mem::take(&mut self.is_server_working);
         if failure.is_refusal {
             self.size = (sent / 2).max(1);
+            if sent > 1 {
+                return Next::Retry(wanted);
+            }
+        }
+        self.made += 1;
+        self.alone = if failure.is_refusal { self.alone + 1 } else { 0 };
+        if failure.is_refusal && is_server_working {
+            return Next::Reject(self.restart());
+        }
+        if webhook.attempts.is_some_and(|max| self.made >= max) {
+            return Next::GiveUp(self.restart());
         }
         let pause = pause_after(webhook, self.made).mul_f64(1.0 - jitter.clamp(0.0, 1.0) / 2.0);
-        let wanted = failure.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-        Next::Retry(pause.max(wanted))
-    }
-
-    /// Shortens a pause to the time that the events have left, and gives up if they have none.
-    pub(super) fn limit(&mut self, next: Next, time_left: Option<Duration>) -> Next {
-        match (next, time_left) {
-            (Next::Retry(_), Some(Duration::ZERO)) => self.give_up(),
-            (Next::Retry(pause), Some(left)) => Next::Retry(pause.min(left)),
-            (next, _) => next,
+        match self.alone {
+            REFUSALS_BEFORE_PROBE.. if wanted.is_zero() => Next::Probe(pause),
+            1 if failure.is_about_content => Next::Retry(wanted),
+            _ => Next::Retry(pause.max(wanted)),
         }
     }
 
-    fn give_up(&mut self) -> Next {
+    /// Returns the number of attempts, and begins to count those for the next events.
+    fn restart(&mut self) -> u64 {
         self.alone = 0;
-        Next::GiveUp(std::mem::take(&mut self.made))
+        std::mem::take(&mut self.made)
     }
 
     /// The time between the next attempt and the last one, with the mean jitter. `None` if their number has no limit.
@@ -156,42 +178,14 @@ mod tests {
         }
     }
 
-    #[test]
-    fn by_default_only_a_dead_letter_endpoint_ends_the_attempts() {
-        for (status, dead_letters, last) in [
-            (503, None, None),
-            (400, None, None),
-            (503, Some("dead"), None),
-            (400, Some("dead"), Some(3)),
-        ] {
-            let webhook = Webhook {
-                attempts: None,
-                dead_letters: dead_letters.map(Into::into),
-                ..webhook(1)
-            };
-            let mut attempts = Attempts::new();
-            let gives_up = |_: &u64| {
-                matches!(
-                    attempts.on_failure(&webhook, &Failure::status(status, None), 1, 0.0),
-                    Next::GiveUp(_)
-                )
-            };
-            assert_eq!((1..1000).find(gives_up), last, "{status} {dead_letters:?}");
-        }
-    }
-
-    #[test]
-    fn events_become_dead_letters_before_they_expire() {
-        let mut attempts = Attempts::new();
-        let next = attempts.on_failure(&webhook(9), &Failure::status(503, Some("600")), 1, 0.0);
-        assert_eq!(seconds(attempts.limit(next.clone(), Some(Duration::from_secs(7)))), 7.0);
-        assert_eq!(attempts.limit(next, Some(Duration::ZERO)), Next::GiveUp(1));
+    fn status(status: u16) -> Failure {
+        Failure::status(status, None, UnixMs(0))
     }
 
     fn seconds(next: Next) -> f64 {
         match next {
-            Next::Retry(pause) => pause.as_secs_f64(),
-            Next::GiveUp(made) => -(made as f64),
+            Next::Retry(pause) | Next::Probe(pause) => pause.as_secs_f64(),
+            Next::Reject(made) | Next::GiveUp(made) => -(made as f64),
         }
     }
 
@@ -217,67 +211,50 @@ mod tests {
             let next = Attempts::new().on_failure(&webhook, &failure, 1, jitter);
             assert_eq!(seconds(next), expected, "{failure:?} {jitter}");
         };
-        check(Failure::status(503, None), 1.0, 1.0);
-        check(Failure::status(503, None), 0.5, 1.5);
-        check(Failure::status(503, Some("7")), 1.0, 7.0);
-        check(Failure::status(429, Some("999999")), 1.0, 3600.0);
-        check(Failure::status(429, Some("Wed, 21 Oct 2026 07:28:00 GMT")), 0.0, 2.0);
+        // One minute before the date below.
+        let asks = |header| Failure::status(429, Some(header), UnixMs(1_792_567_620_000));
+        check(status(503), 1.0, 1.0);
+        check(status(503), 0.5, 1.5);
+        check(asks("7"), 1.0, 7.0);
+        check(asks("999999"), 1.0, 3600.0);
+        check(asks("Wed, 21 Oct 2026 07:28:00 GMT"), 0.0, 60.0);
+        check(asks("Wed, 21 Oct 2026 07:00:00 GMT"), 0.0, 2.0);
+        check(asks("soon"), 0.0, 2.0);
     }
 
     #[test]
-    fn refused_batches_are_halved_and_grow_again_after_success() {
+    fn refused_batches_are_halved_at_once_and_grow_again_after_success() {
         let mut attempts = Attempts::new();
-        let webhook = webhook(100);
-        for expected in [50, 25, 12, 6, 3, 1, 1, 1] {
-            let refused = Failure::status(400, None);
-            let next = attempts.on_failure(&webhook, &refused, attempts.size(), 0.0);
-            assert!(matches!(next, Next::Retry(_)), "{next:?}");
-            assert_eq!(attempts.size(), expected);
+        for expected in [50, 25, 12, 6, 3, 1] {
+            let next = attempts.on_failure(&webhook(1), &status(400), attempts.size(), 0.0);
+            assert_eq!((next, attempts.size()), (Next::Retry(Duration::ZERO), expected));
         }
         for expected in [2, 4, 8, 16, 32, 64, 100] {
             attempts.on_success();
-            assert_eq!((attempts.size(), attempts.made), (expected, 0));
-        }
-        for (status, is_refusal) in [
-            (400, true),
-            (404, true),
-            (413, true),
-            (408, false),
-            (429, false),
-            (500, false),
-            (302, false),
-        ] {
-            assert_eq!(Failure::status(status, None).is_refusal, is_refusal, "{status}");
+            assert_eq!(attempts.size(), expected);
         }
     }
 
     #[test]
-    fn a_single_event_with_refused_content_has_three_attempts() {
-        let webhook = webhook(100);
-        let check = |status: u16, sent: usize, given_up_at: Option<u64>| {
-            let mut attempts = Attempts::new();
-            let failure = Failure::status(status, None);
-            let given_up =
-                (1..=20).find_map(|_| match attempts.on_failure(&webhook, &failure, sent, 0.0) {
-                    Next::GiveUp(made) => Some(made),
-                    Next::Retry(_) => None,
+    fn an_event_is_rejected_only_by_a_server_that_accepts_other_requests() {
+        let webhook = Webhook { attempts: None, ..webhook(1) };
+        for (statuses, is_working, last) in [
+            (&[400, 403, 404, 409, 413, 415, 422][..], true, Some(Next::Reject(3))),
+            (&[400, 403, 404, 409, 413, 415, 422], false, None),
+            (&[302, 401, 408, 429, 500, 503], true, None),
+        ] {
+            for code in statuses {
+                let mut attempts = Attempts::new();
+                let end = (0..1000).find_map(|_| {
+                    match attempts.on_failure(&webhook, &status(*code), 1, 0.0) {
+                        Next::Probe(_) if is_working => attempts.on_probe_passed(),
+                        Next::Probe(_) | Next::Retry(_) => {}
+                        end => return Some(end),
+                    }
+                    None
                 });
-            assert_eq!(given_up, given_up_at, "{status} {sent}");
-        };
-        for status in [400, 413, 415, 422] {
-            check(status, 1, Some(3));
-            check(status, 2, None);
+                assert_eq!(end, last, "{code} {is_working}");
+            }
         }
-        // A wrong key or path may be corrected, and an unavailable server may return.
-        for status in [401, 403, 404, 408, 410, 429, 500, 503] {
-            check(status, 1, None);
-        }
-        let mut attempts = Attempts::new();
-        let refused = Failure::status(400, None);
-        for _ in 0..2 {
-            assert!(matches!(attempts.on_failure(&webhook, &refused, 1, 0.0), Next::Retry(_)));
-        }
-        attempts.on_success();
-        assert!(matches!(attempts.on_failure(&webhook, &refused, 1, 0.0), Next::Retry(_)));
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct EndpointLog {
     pub(super) endpoint: String,
     /// The settings with which the task was started.
     pub(super) kind: EndpointKind,
-    /// The log for undeliverable events.
+    /// The log of the dead-letter endpoint that the settings name.
     pub(super) dead_letters: Option<Stream>,
     pub(super) partition: Partition,
     pub(super) reader: EventReader,

@@ -91,8 +91,21 @@ impl Health {
         });
     }
 
-    pub(super) fn set_response(&self, endpoint: &str, response: WebhookResponse) {
-        self.of(endpoint, |record| record.response = Some(Json(response)));
+    /// The cause of the failures in a partition was an event, not the endpoint.
+    pub(super) fn end_failure(&self, endpoint: &str, partition: PartitionId) {
+        self.of(endpoint, |record| {
+            record.failing.retain(|failing| *failing != partition);
+            record.attempts.remove(&partition);
+        });
+    }
+
+    /// Whether the endpoint has accepted a message from this node after a time.
+    pub(super) fn has_delivered_since(&self, endpoint: &str, time: UnixMs) -> bool {
+        self.of(endpoint, |record| record.succeeded > Some(time))
+    }
+
+    pub(super) fn set_response(&self, endpoint: &str, response: Option<WebhookResponse>) {
+        self.of(endpoint, |record| record.response = response.map(Json));
     }
 
     /// Notes the times of the next and the last attempt. Returns the signal of [`Self::end_pauses`].
@@ -120,7 +133,7 @@ impl Health {
         self.of(endpoint, |record| record.dead_lettered += count);
     }
 
-    /// Counts messages that were discarded because all attempts failed or they expired.
+    /// Counts messages that were discarded before their delivery.
     pub(super) fn count_dropped(&self, endpoint: &str, count: u64) {
         meters::count_dropped(endpoint, count);
         self.of(endpoint, |record| record.dropped += count);
@@ -220,13 +233,17 @@ impl Health {
         let succeeded = nodes.iter().filter_map(|node| node.succeeded).max();
         let failed = nodes.iter().filter_map(|node| node.failed.as_ref()).max();
         let last_attempt = succeeded.max(failed.map(|(at, _)| *at));
+        // A partition whose messages were all given up makes no further attempt, so a later delivery of another one ends its failure.
+        let failing = nodes.iter().filter(|node| {
+            let mut partitions = node.failing.iter();
+            partitions.any(|id| node.backlog.get(id) != Some(&0) || last_attempt != succeeded)
+        });
         let status = match last_attempt {
-            Some(_) if nodes.iter().any(|node| !node.failing.is_empty()) => HealthStatus::Unhealthy,
+            Some(_) if failing.clone().next().is_some() => HealthStatus::Unhealthy,
             Some(_) if last_attempt == succeeded => HealthStatus::Healthy,
             // A change of the endpoint ends its failures, but only a delivery shows that it works.
             _ => HealthStatus::Unknown,
         };
-        let failing = nodes.iter().filter(|node| !node.failing.is_empty());
         let attempts = nodes.iter().flat_map(|node| {
             let waiting = node.backlog.iter().filter(|(_, count)| **count > 0);
             waiting.filter_map(|(partition, _)| node.attempts.get(partition))
@@ -253,6 +270,7 @@ impl Health {
             oldest_message_time: nodes.iter().filter_map(|node| node.oldest).min(),
             give_up_time: attempts.filter_map(|(_, last)| *last).chain(expiries).min(),
             waiting_dead_letters: nodes.iter().map(|node| node.dead_letters).sum(),
+            oldest_dead_letter_time: nodes.iter().filter_map(|node| node.oldest_dead_letter).min(),
             missing_nodes: Vec::new(),
         }
     }
@@ -273,6 +291,8 @@ mod tests {
         check(HealthStatus::Unhealthy);
         health.count_delivered("HOOK", PartitionId::Device(1), 3, UnixMs(2));
         check(HealthStatus::Unhealthy);
+        health.waiting("hook", PartitionId::Device(0), Some(0));
+        check(HealthStatus::Healthy);
         health.count_delivered("hook", PartitionId::Device(0), 2, UnixMs(3));
         check(HealthStatus::Healthy);
         health.waiting("hook", PartitionId::Device(0), Some(7));

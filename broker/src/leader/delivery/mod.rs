@@ -119,6 +119,10 @@ impl Deliveries {
             running.extract_if(|stream, task| configs.get(stream) != Some(&task.config))
         {
             meters::set_paused(&ended.config.endpoint.name, false);
+            let next = configs.get(&ended.config.stream);
+            if next.and_then(|next| next.endpoint.url()) != ended.config.endpoint.url() {
+                self.state.health.set_response(&ended.config.endpoint.name, None);
+            }
             for task in &ended.tasks {
                 self.state.health.waiting(&ended.config.endpoint.name, task.partition.id(), None);
             }

@@ -21,6 +21,7 @@ use crate::blob::Storage;
 use crate::clock;
 use crate::leader::{Leader, run_blocking};
 use crate::outbound::Outbound;
+use crate::partition::reader::hub_error;
 use crate::partition::{commands, records};
 
 /// Limits of the dead letters that one command moves.
@@ -72,21 +73,47 @@ impl Endpoints<'_> {
                 health.oldest = health.oldest.into_iter().chain(oldest).min();
             }
         }
-        let retention_ms = state.facts().settings.load().events_retention_ms();
-        let age_max = endpoint.kind.age_ms_max(retention_ms);
-        health.expiry = health.oldest.map(|oldest| UnixMs(oldest.0 + age_max));
-        if let Some(log) =
-            routes.dead_letters(endpoint).filter(|log| routes.has_only_dead_letters(*log))
+        let settings = state.facts().settings.load_full();
+        let oldest = health.oldest.filter(|_| !settings.events_keep_unread);
+        health.expiry = oldest.map(|oldest| UnixMs(oldest.0 + settings.events_retention_ms()));
+        let is_counted = |log: &Stream| routes.has_only_dead_letters(*log);
+        if endpoint.kind != EndpointKind::EventLog
+            && routes.dead_letters(endpoint).iter().all(is_counted)
         {
-            health.dead_letters =
-                health.backlog.keys().map(|id| self.count_dead_letters(*id, log)).sum();
+            let mut logs = routes.dead_letter_logs(endpoint, stream);
+            logs.retain(is_counted);
+            let partitions = Vec::from_iter(health.backlog.keys().copied());
+            if let Ok((count, oldest)) = self.measure_dead_letters(&partitions, &logs).await {
+                (health.dead_letters, health.oldest_dead_letter) = (Some(count), oldest);
+            }
         }
         health
     }
 
-    fn count_dead_letters(self, partition: PartitionId, log: Stream) -> Option<u64> {
-        let next = records::cursor(self.leader.state.store(), partition, log).ok()?;
-        Some(self.leader.state.open_reader(partition, log).bounds().count_from(next))
+    /// The number of unsent dead letters, and the time of the oldest one.
+    async fn measure_dead_letters(
+        self,
+        partitions: &[PartitionId],
+        logs: &[Stream],
+    ) -> Result<(u64, Option<UnixMs>), HubError> {
+        let (mut count, mut oldest) = (0, None);
+        for &partition in partitions {
+            for &log in logs {
+                let next = records::cursor(self.leader.state.store(), partition, log)
+                    .map_err(hub_error)?;
+                let (bounds, time) =
+                    self.leader.event_logs().read_backlog(partition, log, next).await?;
+                count += bounds.count_from(next);
+                oldest = oldest.into_iter().chain(time).min();
+            }
+        }
+        Ok((count, oldest))
+    }
+
+    /// The logs with the dead letters of an endpoint. `None` if it does not exist.
+    pub(crate) fn list_dead_letter_logs(self, name: &str) -> Option<Vec<Stream>> {
+        let routes = self.leader.facts().routes.load();
+        routes.find(name).map(|(endpoint, own)| routes.dead_letter_logs(endpoint, own))
     }
 
     /// Refuses new URLs of webhooks and databases that `outbound.allow` forbids. Each delivery checks its address again.
@@ -122,8 +149,7 @@ impl Endpoints<'_> {
             EndpointKind::Webhook(webhook) => {
                 let mut client = WebhookClient::new(webhook, connectors.outbound.clone())
                     .map_err(HubError::InvalidArgument)?;
-                let now = clock::now().0;
-                let result = client.post(&format!("test-{now}"), now / 1000, "[]".into()).await;
+                let result = client.test().await;
                 (result.err().map(|failure| failure.why), client.take_response())
             }
             EndpointKind::Storage(settings) => {
@@ -133,7 +159,7 @@ impl Endpoints<'_> {
             EndpointKind::Postgres(settings) => {
                 let table =
                     Table::new(&endpoint.name, settings.clone(), connectors.outbound.clone());
-                (table.insert(&mut None, &[]).await.err(), None)
+                (table.test().await.err(), None)
             }
             EndpointKind::EventLog => (None, None),
         };
@@ -167,7 +193,7 @@ impl Endpoints<'_> {
             for Event { origin, mut message, .. } in events {
                 if let Some((endpoint, stream)) =
                     dead_letter::unmark(&mut message).and_then(|name| routes.find(&name))
-                    && routes.dead_letters(endpoint) == Some(log)
+                    && endpoint.kind != EndpointKind::EventLog
                 {
                     batches
                         .push((stream, commands::append_events(&origin, clock::now(), &[message])));
@@ -177,5 +203,23 @@ impl Endpoints<'_> {
             count += batches.len() as u64;
         }
         Ok((count, false))
+    }
+
+    /// Moves the cursor of a log behind its dead letters, and returns their number.
+    pub(in crate::leader) async fn discard(
+        self,
+        partition: PartitionId,
+        log: Stream,
+    ) -> Result<u64, HubError> {
+        let state = &self.leader.state;
+        let context = state.context_at(partition)?;
+        let _turn = state.connectors.get().ok_or(HubError::Busy)?.redelivery.lock().await;
+        let bounds = state.open_reader(partition, log).bounds();
+        let count = bounds.count_from(context.read(|store, id| records::cursor(store, id, log))?);
+        if count > 0 {
+            let cursor = Command::MoveCursor { stream: log, sequence: bounds.next_sequence };
+            context.partition().change(&cursor).await?;
+        }
+        Ok(count)
     }
 }

@@ -13,14 +13,9 @@ pub(super) const TIMESTAMP: &str = "webhook-timestamp";
 /// Header with the signature.
 pub(super) const SIGNATURE: &str = "webhook-signature";
 
-/// Prefix of secrets in base64. Without it, the bytes of the secret are the key.
-const ENCODED: &str = "whsec_";
-
 /// Returns the value of the signature header.
-pub(super) fn sign(secret: &str, id: &str, timestamp: u64, body: &[u8]) -> String {
-    let decoded = secret.strip_prefix(ENCODED).and_then(|text| BASE64_STANDARD.decode(text).ok());
-    let key = decoded.unwrap_or_else(|| secret.as_bytes().to_vec());
-    let Ok(mut mac) = <Hmac<Sha256> as Mac>::new_from_slice(&key) else {
+pub(super) fn sign(key: &[u8], id: &str, timestamp: u64, body: &[u8]) -> String {
+    let Ok(mut mac) = <Hmac<Sha256> as Mac>::new_from_slice(key) else {
         // Unreachable, because HMAC accepts keys of any length.
         return String::new();
     };
@@ -36,24 +31,22 @@ mod tests {
     #[test]
     fn signatures_match_the_specification() {
         // The example is from the tests of the reference libraries.
-        let secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+        let key = BASE64_STANDARD.decode("MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").unwrap();
         let signed =
-            sign(secret, "msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, br#"{"test": 2432232314}"#);
+            sign(&key, "msg_p5jXN8AQM9LWM0D4loKWxJek", 1_614_265_330, br#"{"test": 2432232314}"#);
         assert_eq!(signed, "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=");
     }
 
     #[test]
-    fn all_parts_are_signed_and_secrets_can_be_plain_text() {
-        let signed = sign("plain secret text", "a", 1, b"x");
+    fn all_parts_are_signed() {
+        let signed = sign(b"plain secret text", "a", 1, b"x");
         for other in [
-            sign("plain secret texT", "a", 1, b"x"),
-            sign("plain secret text", "b", 1, b"x"),
-            sign("plain secret text", "a", 2, b"x"),
-            sign("plain secret text", "a", 1, b"y"),
+            sign(b"plain secret texT", "a", 1, b"x"),
+            sign(b"plain secret text", "b", 1, b"x"),
+            sign(b"plain secret text", "a", 2, b"x"),
+            sign(b"plain secret text", "a", 1, b"y"),
         ] {
             assert_ne!(signed, other);
         }
-        let encoded = format!("{ENCODED}{}", BASE64_STANDARD.encode("plain secret text"));
-        assert_eq!(sign(&encoded, "a", 1, b"x"), signed);
     }
 }

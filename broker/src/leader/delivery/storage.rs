@@ -25,7 +25,7 @@ const READ_EVENTS_MAX: usize = 1024;
 
 /// Spark and Hive skip files whose name begins with an underscore.
 const TEST_BLOB: &str = "_ironhub-test";
-/// Maximum delay between two attempts. Attempts continue until the events expire.
+/// Maximum delay between two attempts. Attempts continue while the hub has the events.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(HUB_PAUSE)

@@ -1,44 +1,21 @@
-//! Gives up on events: they become dead letters, or are dropped if the endpoint has no log for these.
+//! Gives up on events: they become dead letters.
 
 use std::slice;
-use std::time::Duration;
 
 use ironhub_api::requests::inspection::DeliveryOutcome;
 use ironhub_domain::event::{Event, TableKey};
+use ironhub_domain::partition::Stream;
 use ironhub_domain::routing::{EndpointKind, dead_letter};
+use ironhub_domain::version::ClusterVersion;
 
 use super::endpoint_log::EndpointLog;
 use crate::clock;
 
-/// Limits of the overdue events that one command moves.
-const BATCH_BYTES: usize = 128 * 1024;
-const BATCH_EVENTS: usize = 500;
-
 impl EndpointLog {
-    /// The time until an event must become a dead letter.
-    pub(super) fn find_time_left(&self, event: &Event) -> Duration {
-        Duration::from_millis((event.enqueued.0 + self.age_ms_max()).saturating_sub(clock::now().0))
-    }
-
-    fn age_ms_max(&self) -> u64 {
-        self.kind.age_ms_max(self.state.facts().settings.load().events_retention_ms())
-    }
-
-    /// Gives up on all events without time left. With an attempt for each batch, most would expire while the server times out.
-    pub(super) async fn give_up_overdue(&mut self, why: &str) {
-        let (age_max, start) = (self.age_ms_max(), clock::now());
-        loop {
-            self.skip_old();
-            // The next delivery reports a log that cannot be read.
-            let mut events =
-                self.read(self.next(), BATCH_BYTES, BATCH_EVENTS).await.unwrap_or_default();
-            events.truncate(events.partition_point(|event| event.enqueued.0 + age_max <= start.0));
-            if events.is_empty() {
-                return;
-            }
-            self.give_up(events.into_iter().map(|event| (event, why.to_owned())).collect(), 0)
-                .await;
-        }
+    /// The log for dead letters. Until the hub works as version 0.3, only an endpoint that names one has one.
+    pub(super) fn find_dead_letters(&self) -> Option<Stream> {
+        let has_own = self.partition.cluster_version() >= ClusterVersion::V0_3;
+        self.dead_letters.or(has_own.then(|| self.reader.stream().dead_letters()))
     }
 
     /// Gives up on events, each with its reason, after this number of attempts. All others before the last one must be delivered.
@@ -49,8 +26,9 @@ impl EndpointLog {
         // The error of a database can quote the message, which must not reach the log.
         let why = (!is_for_table).then_some(why);
         tracing::warn!(endpoint = self.endpoint, count, why, "gave up on undeliverable events");
+        let dead_letters = self.find_dead_letters();
         let outcome =
-            self.dead_letters.map_or(DeliveryOutcome::Dropped, |_| DeliveryOutcome::DeadLettered);
+            dead_letters.map_or(DeliveryOutcome::Dropped, |_| DeliveryOutcome::DeadLettered);
         for (event, why) in &events {
             self.add_receipts(
                 slice::from_ref(event),
@@ -58,7 +36,7 @@ impl EndpointLog {
                 &format!("{why}, after {attempts} attempts"),
             );
         }
-        let Some(stream) = self.dead_letters else {
+        let Some(stream) = dead_letters else {
             self.advance(end);
             return self.state.health.count_dropped(&self.endpoint, count);
         };

@@ -25,6 +25,7 @@ const SHOWN_BYTES_MAX: usize = 1024;
 pub(super) struct WebhookClient {
     uri: Uri,
     webhook: Webhook,
+    key: Vec<u8>,
     http: HttpClient<Outbound>,
     response: Option<WebhookResponse>,
 }
@@ -39,6 +40,8 @@ impl WebhookClient {
         Ok(Self {
             uri,
             webhook: webhook.clone(),
+            // Version 0.2 has stored secrets that cannot be decoded.
+            key: webhook.key().unwrap_or_else(|| webhook.secret.as_bytes().to_vec()),
             http: HttpClient::with_reuse(outbound, UNLIMITED),
             response: None,
         })
@@ -54,6 +57,12 @@ impl WebhookClient {
         let time_limit = Duration::from_secs(self.webhook.timeout_seconds);
         let answered = timeout(time_limit, self.exchange(id, seconds, body)).await;
         answered.map_err(|_| Failure::no_response(HttpError::Timeout(time_limit).to_string()))?
+    }
+
+    /// Sends a request without events.
+    pub(super) async fn test(&mut self) -> Result<(), Failure> {
+        let id = format!("test-{:032x}", rand::random::<u128>());
+        self.post(&id, clock::now().0 / 1000, "[]".into()).await
     }
 
     /// The response to the last request, if there was one.
@@ -80,7 +89,7 @@ impl WebhookClient {
             return Ok(());
         }
         let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-        Err(Failure::status(head.status.as_u16(), retry_after))
+        Err(Failure::status(head.status.as_u16(), retry_after, clock::now()))
     }
 
     fn request(
@@ -95,7 +104,7 @@ impl WebhookClient {
             .header(CONTENT_TYPE, "application/json; charset=utf-8")
             .header(signature::ID, id)
             .header(signature::TIMESTAMP, seconds)
-            .header(signature::SIGNATURE, sign(&self.webhook.secret, id, seconds, &body))
+            .header(signature::SIGNATURE, sign(&self.key, id, seconds, &body))
             .body(Full::new(body))
             .map_err(|error| Failure::no_response(error.to_string()))
     }

@@ -19,6 +19,7 @@ use ironhub_api::requests::provisioning::*;
 use ironhub_api::requests::reads::*;
 use ironhub_api::requests::receivers::*;
 use ironhub_api::requests::registry::*;
+use ironhub_api::requests::retention::*;
 use ironhub_api::requests::splits::*;
 use ironhub_api::requests::steps::*;
 use ironhub_api::requests::tasks::*;
@@ -157,6 +158,7 @@ answers! { leader:
         Ok(())
     };
     Redeliver { partition, stream, before } => leader.endpoints().redeliver(partition, stream, before).await;
+    DiscardDeadLetters { partition, stream } => leader.endpoints().discard(partition, stream).await;
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
 
     ReportTroubles { partition, troubles } => leader.devices().store_troubles(partition, troubles).await;
@@ -317,6 +319,9 @@ answers! { leader:
     DeleteEventLog { partition, stream } => {
         leader.change_partition(partition, &Command::DeleteStream(stream)).await.map(drop)
     };
+    StartEventLog { partition, stream } => {
+        leader.change_partition(partition, &Command::StartStream { stream, time: clock::now() }).await.map(drop)
+    };
     ChangeBlob { partition, command } => leader.change_blob(partition, command).await;
 
     ScanPartition { from, selection, output, is_short } => {
@@ -410,6 +415,9 @@ answers! { leader:
     FindPosition { partition, stream, position } => {
         leader.event_logs().find_position(partition, stream, position).await
     };
+    PlanTrims { partition, unread, held_from } => leader.event_logs().plan_trims(partition, unread, held_from).await;
+    TrimEvents { partition, mark } => leader.change_partition(partition, &Command::TrimEvents(mark)).await.map(drop);
+    FindGiveWay {} => leader.event_logs().find_give_way().await;
     ReadEvents { partition, stream, sequence, bytes_max } => {
         leader.event_logs().read_events(partition, stream, sequence, bytes_max).await
     };

@@ -114,6 +114,21 @@ impl EventLogs<'_> {
         .await?
     }
 
+    /// The sequence number of the first event at or after a time, in a log with these counters.
+    pub(super) async fn find_first_since(
+        self,
+        partition: PartitionId,
+        stream: Stream,
+        log: &EventLog,
+        time: UnixMs,
+    ) -> Result<u64, HubError> {
+        if log.is_empty() || log.last_enqueued < time {
+            return Ok(log.next_sequence);
+        }
+        let position = StartPosition::EnqueuedTime { time, inclusive: true };
+        self.leader.try_call(FindPosition { partition, stream, position }).await
+    }
+
     /// Like [`Self::read_backlog`], but asks the leader if this node has no replica.
     pub(in crate::leader) async fn find_backlog(
         self,

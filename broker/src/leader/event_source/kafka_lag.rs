@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
-use ironhub_api::replies::event_logs::{GroupLag, GroupProtocol, GroupState, Lag};
+use ironhub_api::replies::event_logs::{GroupLag, GroupProtocol, GroupState};
 use ironhub_api::replies::kafka::{KafkaGroup, KafkaMember, KafkaRebalance};
 use ironhub_api::requests::inspection::Position;
 use ironhub_domain::ids::PartitionId;
@@ -53,15 +53,18 @@ impl EventLogs<'_> {
     ) -> GroupLag {
         let owners = &BTreeMap::from_iter(group.owners());
         let has_commits = group.offsets.keys().any(|key| key.log == log);
-        let age_seconds = clock::now().0.saturating_sub(group.created.0) as f64 / 1000.0;
         let reads = Vec::from_iter(sizes.iter().map(|&(id, size)| async move {
             let key = LogPartition { log, partition: id.device_index() as u32 };
             let position = find_kafka_position(group, key);
-            let mut partition = self.measure_partition(id, log, size, position.as_ref()).await;
-            // The position is unknown: the group keeps its offsets elsewhere, or may have started after these events.
-            if position.is_none() && (!has_commits || partition.lag.lag_seconds > age_seconds) {
-                partition.lag = Lag::default();
-            }
+            let start = match &position {
+                None if has_commits => {
+                    self.find_first_since(id, log, &size, group.created).await.unwrap_or(0)
+                }
+                // The group keeps its offsets elsewhere, or has just started.
+                _ => size.next_sequence,
+            };
+            let mut partition =
+                self.measure_partition(id, log, size, position.as_ref(), start).await;
             partition.receiver = owners
                 .get(&key)
                 .map(|member| format!("{} at {}", member.client_id, member.address));

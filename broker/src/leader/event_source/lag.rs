@@ -41,19 +41,19 @@ const EVENT_TIMES_MAX: usize = 50_000;
 pub(in crate::leader) type EventTimes = Mutex<HashMap<(Stream, PartitionId, u64), UnixMs>>;
 
 /// The positions of all groups in all logs.
-struct AllPositions {
+pub(super) struct AllPositions {
     /// `$Default` comes first.
-    groups: Vec<ConsumerGroup>,
-    logs: Vec<LogPositions>,
-    kafka_groups: Vec<GroupRecord>,
+    pub(super) groups: Vec<ConsumerGroup>,
+    pub(super) logs: Vec<LogPositions>,
+    pub(super) kafka_groups: Vec<GroupRecord>,
     missing_nodes: Vec<MissingNode>,
 }
 
-struct LogPositions {
-    name: String,
-    stream: Stream,
+pub(super) struct LogPositions {
+    pub(super) name: String,
+    pub(super) stream: Stream,
     /// In the order of [`AllPositions::groups`].
-    groups: Vec<StoredPositions>,
+    pub(super) groups: Vec<StoredPositions>,
 }
 
 impl EventLogs<'_> {
@@ -113,12 +113,20 @@ impl EventLogs<'_> {
         self.leader.system_records().put_body(&stored, PutMode::CreateOrUpdate(IfMatch::Any)).await
     }
 
+    /// The stored positions of a group. Empty if it has none, or this node cannot read them.
+    pub(super) fn find_positions(self, stream: Stream, group: &str) -> Vec<Position> {
+        let id = document_id(stream, group);
+        let document = self.leader.system_records().document(DocumentKind::Positions, &id);
+        let stored = document.and_then(|document| documents::read::<StoredPositions>(&document));
+        stored.unwrap_or_default().positions
+    }
+
     fn load_positions(self) -> Result<BTreeMap<String, StoredPositions>, HubError> {
         let all = self.leader.system_records().documents(DocumentKind::Positions)?;
         all.iter().map(|document| Ok((document.id.clone(), documents::read(document)?))).collect()
     }
 
-    async fn collect_positions(self) -> Result<AllPositions, HubError> {
+    pub(super) async fn collect_positions(self) -> Result<AllPositions, HubError> {
         let nodes = self
             .leader
             .call_nodes(|node| GetPositions { node, partition: None, is_brief: true })
@@ -155,6 +163,7 @@ impl EventLogs<'_> {
         EventLogList {
             time: clock::now(),
             retention_seconds: self.leader.facts().settings.load().events_retention_ms() / 1000,
+            keeps_unread: self.leader.facts().settings.load().events_keep_unread,
             logs,
             missing_nodes: all.missing_nodes.clone(),
         }
@@ -178,10 +187,14 @@ impl EventLogs<'_> {
         for (index, (group, StoredPositions { positions, .. })) in
             all.groups.iter().zip(&log.groups).enumerate()
         {
+            // Somebody has created the group for a back end. Groups belong to all logs, so the built-in one stands for them.
+            let is_awaited = index > 0
+                && log.stream == Stream::BUILT_IN
+                && !all.logs.iter().any(|log| is_known(&log.groups[index]));
             let state = match positions.iter().map(|position| position.readers).max() {
                 Some(0) => GroupState::Stopped,
                 Some(_) => GroupState::Reading,
-                None if is_never_read && index == 0 => GroupState::NeverRead,
+                None if is_awaited || is_never_read && index == 0 => GroupState::NeverRead,
                 None => GroupState::Unused,
             };
             let mut partitions = Vec::new();
@@ -189,8 +202,17 @@ impl EventLogs<'_> {
                 let positions = BTreeMap::from_iter(
                     positions.iter().map(|position| (position.partition, position)),
                 );
-                let reads = Vec::from_iter(sizes.iter().map(|&(id, size)| {
-                    self.measure_partition(id, log.stream, size, positions.get(&id).copied())
+                let positions = &positions;
+                let reads = Vec::from_iter(sizes.iter().map(|&(id, size)| async move {
+                    let start = if is_awaited {
+                        self.find_first_since(id, log.stream, &size, group.created)
+                            .await
+                            .unwrap_or(0)
+                    } else {
+                        0
+                    };
+                    self.measure_partition(id, log.stream, size, positions.get(&id).copied(), start)
+                        .await
                 }));
                 partitions = stream::iter(reads).buffered(BACKLOGS_AT_ONCE).collect().await;
             }
@@ -227,14 +249,16 @@ impl EventLogs<'_> {
         (sizes, missing)
     }
 
+    /// A group without a position lacks the events from `start` on.
     pub(super) async fn measure_partition(
         self,
         id: PartitionId,
         stream: Stream,
         log: EventLog,
         position: Option<&Position>,
+        start: u64,
     ) -> PartitionLag {
-        let from = position.map_or(0, |position| position.next);
+        let from = position.map_or(start, |position| position.next);
         let known = self
             .leader
             .state
@@ -259,7 +283,7 @@ impl EventLogs<'_> {
             }
             backlog.unwrap_or((log, Some(estimate)))
         };
-        describe_partition(id, position, &log, oldest, clock::now())
+        describe_partition(id, position, from, &log, oldest, clock::now())
     }
 }
 
@@ -288,6 +312,7 @@ fn keep_newest(mut group: StoredPositions, created: UnixMs) -> StoredPositions {
 fn describe_partition(
     id: PartitionId,
     position: Option<&Position>,
+    from: u64,
     log: &EventLog,
     oldest: Option<UnixMs>,
     now: UnixMs,
@@ -299,7 +324,7 @@ fn describe_partition(
         receiver: position.and_then(|position| position.receiver.clone()),
         lag: Lag {
             receivers: position.map_or(0, |position| position.readers),
-            lag_events: log.count_from(next.unwrap_or(0)),
+            lag_events: log.count_from(from),
             lag_seconds: oldest
                 .map_or(0.0, |oldest| now.0.saturating_sub(oldest.0) as f64 / 1000.0),
             expired_events: next.map_or(0, |next| log.count(next..log.first_sequence)),

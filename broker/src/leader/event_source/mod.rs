@@ -9,7 +9,10 @@ mod hub_events;
 mod kafka_lag;
 mod lag;
 mod read_pool;
+mod readers;
 mod receivers;
+mod retention;
+mod start;
 pub(super) mod trimming;
 
 use std::sync::Arc;

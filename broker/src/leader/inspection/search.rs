@@ -8,13 +8,13 @@ use ironhub_api::requests::inspection::{Search, SearchResult};
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, MessageSource, Origin, StartPosition};
 use ironhub_domain::ids::{DeviceId, PartitionId};
-use ironhub_domain::routing::{EndpointKind, Routing, dead_letter};
+use ironhub_domain::routing::{Routing, dead_letter};
 use ironhub_domain::time::UnixMs;
 
 use super::preview::{self, SHORT};
 use super::{Inspector, read_disk};
 use crate::leader::delivery::Summary;
-use crate::partition::EventReader;
+use crate::partition::{EventReader, records};
 
 /// Time for all logs of a partition together.
 const SEARCH_TIME: Duration = Duration::from_millis(800);
@@ -33,19 +33,27 @@ impl Inspector<'_> {
     ) -> Result<SearchResult, HubError> {
         let routes = self.leader.facts().routes.load_full();
         search.text.iter_mut().for_each(|text| text.make_ascii_lowercase());
-        let streams = search.stream.map_or_else(|| routes.all_streams(), |stream| vec![stream]);
-        let readers =
-            streams.into_iter().map(|stream| self.leader.state.open_reader(partition, stream));
-        let readers = Vec::from_iter(readers);
-        // The log of a webhook keeps delivered events for some time.
-        let first = routes
-            .endpoint_streams()
-            .find(|(endpoint, stream)| {
-                Some(*stream) == search.stream && endpoint.kind != EndpointKind::EventLog
-            })
-            .map_or(0, |(_, stream)| self.leader.state.cursors.open(stream, "", partition).next());
+        let letters_of = search.dead_letters_of.as_ref().and_then(|name| routes.find(name));
+        let streams = match (search.stream, letters_of) {
+            (Some(stream), _) => vec![stream],
+            (None, Some((endpoint, own))) => routes.dead_letter_logs(endpoint, own),
+            (None, None) => routes.all_streams(),
+        };
+        let state = &self.leader.state;
+        let mut readers = Vec::new();
+        for stream in streams {
+            // Logs keep delivered events and sent dead letters for some time.
+            let first = if letters_of.is_some() {
+                state.context_at(partition)?.read(|store, id| records::cursor(store, id, stream))?
+            } else if search.stream.is_some() {
+                state.cursors.open(stream, "", partition).next()
+            } else {
+                0
+            };
+            readers.push((state.open_reader(partition, stream), first));
+        }
         let tap = search.device.as_ref().and_then(|device| self.leader.facts().taps.find(device));
-        let tap = tap.filter(|_| search.stream.is_none());
+        let tap = tap.filter(|_| search.stream.is_none() && letters_of.is_none());
         let recorded = tap.map(|tap| tap.activity.borrow().telemetry.clone()).unwrap_or_default();
         let is_wanted = |summary: &Summary| {
             summary.partition == partition
@@ -62,10 +70,10 @@ impl Inspector<'_> {
             let routing = routes.table().routing();
             let mut all = Matches::new();
             let mut complete_from = None;
-            for reader in &readers {
+            for (reader, first) in &readers {
                 let (matches, from) = search_log(
                     reader,
-                    first,
+                    *first,
                     &search,
                     routing,
                     SEARCH_TIME / readers.len() as u32,

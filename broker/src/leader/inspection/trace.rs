@@ -17,8 +17,9 @@ use ironhub_api::requests::nodes::GetEndpointHealth;
 use ironhub_domain::HubError;
 use ironhub_domain::event::{D2cMessage, Event, MessageKey, Origin};
 use ironhub_domain::ids::{DeviceId, PartitionId};
+use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
-use ironhub_domain::routing::{EndpointKind, ExplainedRoute, MessageView};
+use ironhub_domain::routing::{EndpointKind, ExplainedRoute, MessageView, dead_letter};
 use ironhub_domain::time::UnixMs;
 
 use super::preview::{self, WHOLE};
@@ -38,10 +39,11 @@ impl Inspector<'_> {
     ) -> Result<Option<MessageTrace>, HubError> {
         let recorded = self.find_recorded(&device, key);
         let endpoints = self.list_endpoints();
-        let readers = endpoints
-            .iter()
-            .map(|(_, stream, _)| self.leader.state.open_reader(partition, *stream));
-        let readers = Vec::from_iter(readers);
+        // The logs of the endpoints come first, in the same order.
+        let streams = endpoints.iter().map(|(_, stream, _)| *stream);
+        let streams = streams.clone().chain(streams.map(Stream::dead_letters));
+        let readers =
+            Vec::from_iter(streams.map(|stream| self.leader.state.open_reader(partition, stream)));
         // First the positions: a message that is delivered in between then counts as waiting, and has a receipt.
         let positions = self.leader.call_nodes(|node| GetPositions {
             node,
@@ -74,8 +76,25 @@ impl Inspector<'_> {
             (None, None) if receipts.is_empty() => return Ok(None),
             (None, None) => (None, Vec::new()),
         };
+        // No route has sent a dead letter, and its only destination is the endpoint that has rejected it.
+        let letter = copies
+            .iter()
+            .flatten()
+            .find_map(|event| Some((event.enqueued, dead_letter::read(&event.message)?)));
+        let routes = if letter.is_some() { Vec::new() } else { routes };
         let mut destinations = Vec::new();
         for ((name, stream, kind), copy) in endpoints.iter().zip(&copies) {
+            if let Some((time, (endpoint, reason))) = letter {
+                destinations.extend(name.eq_ignore_ascii_case(endpoint).then(|| {
+                    TracedDestination {
+                        name: name.clone(),
+                        kind: kind.type_name().into(),
+                        sequence_number: None,
+                        state: DeliveryState::DeadLettered { time, detail: reason.into() },
+                    }
+                }));
+                continue;
+            }
             let receipt =
                 receipts.iter().find(|receipt| receipt.endpoint.eq_ignore_ascii_case(name));
             if copy.is_none() && receipt.is_none() && !is_selected(&routes, name) {

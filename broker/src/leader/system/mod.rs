@@ -118,6 +118,7 @@ impl Leader {
             self.system_records().follow_losses(),
             self.system_records().follow_doublings(),
             self.event_logs().keep_positions(),
+            self.event_logs().apply_retention(),
             self.devices().measure_troubles(),
             self.retained().maintain(),
         );

@@ -3,15 +3,17 @@
 //! The number of an event log is never reused. When an endpoint is deleted, its log remains in the document until all
 //! partitions have deleted it. If a node stops in between, the leader of the system partition continues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ironhub_api::requests::retention::StartEventLog;
 use ironhub_api::requests::steps::DeleteEventLog;
 use ironhub_domain::HubError;
 use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::partition::Stream;
 use ironhub_domain::registry::{IfMatch, PutMode};
-use ironhub_domain::routing::{Routing, RoutingTable};
+use ironhub_domain::routing::{EndpointKind, Routing, RoutingTable};
+use ironhub_domain::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -24,6 +26,9 @@ use crate::partition::records;
 /// The id of the only document of this kind.
 const ID: &str = "routing";
 
+/// Deleted event logs whose names the document keeps.
+const DELETED_LOGS_MAX: usize = 100;
+
 /// The stored document.
 #[derive(Debug, Serialize, Deserialize)]
 struct StoredRouting {
@@ -34,6 +39,12 @@ struct StoredRouting {
     next: u32,
     /// Event logs of deleted endpoints that still have to be deleted.
     retired: Vec<u32>,
+    /// The log of an endpoint, and an event log that was its dead-letter endpoint and may still have its dead letters. Since version 0.3.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    former_dead_letters: BTreeSet<(u32, u32)>,
+    /// The names of the event logs that were deleted last, in lower case. Since version 0.3.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    deleted_logs: Vec<String>,
 }
 
 impl Default for StoredRouting {
@@ -44,6 +55,8 @@ impl Default for StoredRouting {
             streams: BTreeMap::new(),
             next: 1,
             retired: Vec::new(),
+            former_dead_letters: BTreeSet::new(),
+            deleted_logs: Vec::new(),
         }
     }
 }
@@ -67,7 +80,33 @@ impl StoredRouting {
             streams.insert(name, stream);
         }
         self.retired.extend(self.streams.into_values());
-        Self { routing: routing.to_json(), streams, next: self.next, retired: self.retired }
+        let exists = |stream: &u32| streams.values().any(|known| known == stream);
+        self.former_dead_letters.retain(|(own, log)| exists(own) && exists(log));
+        Self { routing: routing.to_json(), streams, ..self }
+    }
+
+    /// Remembers the dead-letter endpoints that a change from `current` to `next` replaces.
+    fn remember_dead_letters(&mut self, current: &Routing, next: &Routing) {
+        let stream = |name: &str| self.streams.get(&name.to_ascii_lowercase()).copied();
+        let replaced = current.endpoints.iter().filter_map(|old| {
+            let log = old.kind.dead_letters()?;
+            let new = next.endpoints.iter().find(|new| new.is_named(&old.name))?;
+            stream(&old.name).zip(stream(log)).filter(|_| new.kind.dead_letters() != Some(log))
+        });
+        self.former_dead_letters.extend(replaced);
+    }
+
+    /// Remembers the event logs that a change from `current` to `next` deletes, and returns the names of those that it creates again.
+    fn remember_deleted_logs(&mut self, current: &Routing, next: &Routing) -> Vec<String> {
+        let exists = |name: &String| next.endpoints.iter().any(|new| new.is_named(name));
+        let recreated = self.deleted_logs.extract_if(.., |name| exists(name)).collect();
+        let deleted = current
+            .endpoints
+            .iter()
+            .filter(|old| old.kind == EndpointKind::EventLog && !exists(&old.name));
+        self.deleted_logs.extend(deleted.map(|old| old.name.to_ascii_lowercase()));
+        self.deleted_logs.drain(..self.deleted_logs.len().saturating_sub(DELETED_LOGS_MAX));
+        recreated
     }
 
     fn routes(&self, routing: &Routing, hub: &str) -> Result<Routes, HubError> {
@@ -82,7 +121,8 @@ impl StoredRouting {
         let streams = streams.ok_or_else(|| {
             HubError::Internal("an endpoint of the stored routing has no log".into())
         })?;
-        Ok(Routes::new(table, streams))
+        let former = self.former_dead_letters.iter().map(|(own, log)| (Stream(*own), Stream(*log)));
+        Ok(Routes::new(table, streams).with_former_dead_letters(former.collect()))
     }
 }
 
@@ -129,7 +169,7 @@ impl SystemRecords<'_> {
         if_match: Option<IfMatch>,
     ) -> Result<String, HubError> {
         let document = self.leader.state.routing_document()?;
-        let (stored, mode) = match &document {
+        let (mut stored, mode) = match &document {
             None => {
                 if_match.unwrap_or(IfMatch::Any).check_tag("")?;
                 (StoredRouting::default(), PutMode::Create)
@@ -144,9 +184,22 @@ impl SystemRecords<'_> {
         };
         let current = Routing::from_json(&stored.routing)?;
         routing.keep_secrets(&current);
+        routing.check_new_secrets(&current)?;
+        let mut recreated = Vec::new();
+        if self.leader.cluster_version() >= ClusterVersion::V0_3 {
+            stored.remember_dead_letters(&current, &routing);
+            recreated = stored.remember_deleted_logs(&current, &routing);
+        }
         let stored = stored.with_routing(&routing);
         stored.routes(&routing, self.leader.state.facts().hub_name())?;
         self.leader.endpoints().check_addresses(&current, &routing).await?;
+        // Clients know a log only by its name, and would skip its first events if they continued at their old positions.
+        for name in recreated {
+            let Some(&stream) = stored.streams.get(&name) else { continue };
+            self.leader
+                .call_partitions(|partition| StartEventLog { partition, stream: Stream(stream) })
+                .await?;
+        }
         let document = self.put_stored(&stored, mode).await?;
         // The change is stored. A later change of a leader repeats this.
         let _ = self.forget_retired().await;
@@ -166,9 +219,10 @@ impl SystemRecords<'_> {
         if stored.retired.is_empty() {
             return Ok(());
         }
-        for stream in std::mem::take(&mut stored.retired) {
+        let retired = std::mem::take(&mut stored.retired).into_iter().map(Stream);
+        for stream in Vec::from_iter(retired.flat_map(|own| [own, own.dead_letters()])) {
             for partition in self.leader.device_partitions() {
-                match self.leader.call(DeleteEventLog { partition, stream: Stream(stream) }).await {
+                match self.leader.call(DeleteEventLog { partition, stream }).await {
                     Err(HubError::NoLeader { .. }) => return Ok(()),
                     other => other?,
                 }

@@ -51,7 +51,7 @@ impl SystemRecords<'_> {
             for changed in settings.differences(&updated) {
                 self.leader
                     .cluster_version()
-                    .require(changed.setting.since, changed.setting.key)?;
+                    .require(changed.required_version(), changed.setting.key)?;
             }
             let mode = PutMode::Update(IfMatch::Tags(vec![etag]));
             let body = updated.to_json().to_string().into();

@@ -6,13 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ironhub_domain::HubError;
 use ironhub_domain::device::DeviceStatus;
-use ironhub_domain::event::{D2cMessage, Origin};
+use ironhub_domain::event::Origin;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::D2C_MESSAGE_BYTES_MAX;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
 use ironhub_domain::topics::{Account, Host, Owner, Serial, TopicMessage};
-use ironhub_wire::mqtt::properties::Properties;
 
 use crate::leader::Leader;
 use crate::leader::context::PartitionContext;
@@ -56,8 +55,6 @@ impl Host for PartitionHost {
         if !routes.table().is_routed(origin.source) {
             return Ok(Vec::new());
         }
-        let mut routed = D2cMessage::default();
-        mqtt_properties::add(Properties::from_forwarded(&message.properties), &mut routed);
         let sender = if Account::is_identity(&origin.device) {
             None
         } else {
@@ -66,11 +63,11 @@ impl Host for PartitionHost {
         let twin = sender.as_ref().map(|sender| sender.row());
         let batches = routes.encode_batches(
             origin,
-            &message.to_routed(client_id, routed),
+            &mqtt_properties::to_routed(message, client_id),
             clock::now(),
             twin.as_ref().map(|row| row as &dyn Row),
-        )?;
-        // The copies lack some properties, but the same command also stores the original.
+        );
+        // The frontend refuses such a message, unless the route is newer than its check.
         match message.payload.len() + message.properties.len() {
             size if size > D2C_MESSAGE_BYTES_MAX && !batches.is_empty() => {
                 Err(HubError::MessageTooLarge { size, max: D2C_MESSAGE_BYTES_MAX })

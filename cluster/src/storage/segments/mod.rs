@@ -284,4 +284,9 @@ impl StateStore for SegmentStore {
     fn bytes(&self) -> u64 {
         self.shared.file_bytes.load(Ordering::Relaxed) + self.shared.storage.records.bytes()
     }
+
+    fn deleted_bytes(&self) -> u64 {
+        let all = self.shared.file_bytes.load(Ordering::Relaxed);
+        all.saturating_sub(self.shared.state.read().streams.file_bytes())
+    }
 }

@@ -117,6 +117,12 @@ impl Streams {
         bytes + ROW_OVERHEAD_BYTES
     }
 
+    /// The size of the files that have rows of a stream.
+    pub(super) fn file_bytes(&self) -> u64 {
+        let extents = self.streams.values().flat_map(|stream| stream.extents.iter());
+        extents.map(|extent| extent.segment.file_bytes()).sum()
+    }
+
     /// Deletes the rows in `from..to`.
     pub(super) fn delete(&mut self, from: &[u8], to: &[u8]) {
         for Part { prefix, numbers, extents } in self.find(from, to) {

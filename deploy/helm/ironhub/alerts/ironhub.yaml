@@ -277,7 +277,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The endpoint {{ $labels.endpoint }} of {{ $labels.job }} accepts no messages
-          description: Messages for the endpoint wait in the hub until their retention ends.
+          description: Messages for the endpoint wait in the hub, and use its disks.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/endpoint-failing.md
       - alert: IronhubEndpointPaused
         expr: sum by (job, endpoint) (ironhub_routing_backlog) > 0 and max by (job, endpoint) (ironhub_routing_paused) > 0
@@ -293,8 +293,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The consumer group {{ $labels.group }} of {{ $labels.job }} is behind in the event log {{ $labels.log }}
-          description: Its events expire unread at the end of the retention time.
+          description: The hub keeps its unread events only while the disks have room.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/consumer-behind.md
+      - alert: IronhubEventsOverdue
+        expr: max by (job, reader) (max_over_time(ironhub_events_overdue[2m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Events of {{ $labels.job }} wait for {{ $labels.reader }} beyond their retention time
+          description: They are deleted when a disk runs short of space.
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/events-overdue.md
+      - alert: IronhubDeadLetters
+        expr: max by (job, endpoint) (max_over_time(ironhub_routing_dead_letters[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The endpoint {{ $labels.endpoint }} of {{ $labels.job }} has {{ $value }} unsent dead letters
+          runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/dead-letters.md
       - alert: IronhubMessagesDropped
         expr: sum by (job, endpoint) (increase(ironhub_routing_dropped_total[10m])) > 0
         labels: {severity: critical}

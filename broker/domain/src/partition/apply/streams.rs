@@ -4,12 +4,26 @@ use super::ApplyResult;
 use crate::partition::event_log::{Stream, TrimMark};
 use crate::partition::outcome::Outcome;
 use crate::partition::records::Records;
+use crate::partition::restore::RestoreTime;
+use crate::time::UnixMs;
 
 pub(in crate::partition) fn trim<R: Records>(position: TrimMark, records: &mut R) -> Outcome {
     let log = records.event_log(position.stream);
     let from = log.first_sequence;
     if log.trim(position) {
         records.drop_events(position.stream, from, position.sequence);
+    }
+    Outcome::Done
+}
+
+pub(in crate::partition) fn start<R: Records>(
+    stream: Stream,
+    time: UnixMs,
+    records: &mut R,
+) -> Outcome {
+    let log = records.event_log(stream);
+    if log.next_sequence == 0 {
+        log.skip_lost_numbers(RestoreTime(time));
     }
     Outcome::Done
 }

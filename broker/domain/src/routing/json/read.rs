@@ -47,8 +47,8 @@ impl Routing {
         Self::from_json(&parse_body(body)?)
     }
 
-    /// Converts a document from JSON. As in Azure IoT Hub, a missing `fallbackRoute` is disabled, but only if there are
-    /// other routes. Otherwise the hub would not store any messages.
+    /// Converts a document from JSON. Unlike in Azure IoT Hub, a missing `fallbackRoute` is enabled, so that no omission
+    /// drops telemetry.
     pub fn from_json(document: &Value) -> Result<Self, HubError> {
         let fields = ValueFields::of("the routing document", document)?;
         fields.allow_only(&["routes", "fallbackRoute", "endpoints", "enrichments"])?;
@@ -57,7 +57,7 @@ impl Routing {
         let enrichments = fields.list("enrichments")?.iter().map(read_enrichment);
         let enabled = match fields.value("fallbackRoute") {
             Some(value) => read_fallback(value)?,
-            None => routes.is_empty(),
+            None => true,
         };
         Ok(Self {
             endpoints: read_endpoints(&fields)?,

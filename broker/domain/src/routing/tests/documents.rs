@@ -100,7 +100,7 @@ fn missing_members_have_defaults() {
             {"type": "storageContainer", "name": "s", "containerName": "c-1"},
         ],
     }));
-    assert!(!read.fallback.enabled, "no fallbackRoute, but other routes");
+    assert!(read.fallback.enabled, "the document does not turn it off");
     assert_eq!(read.routes[0].condition, "");
     let written = read.to_json();
     assert_eq!(written["routes"][0]["condition"], "true");
@@ -202,4 +202,24 @@ fn part_with_another_name_in_the_body_is_refused() {
     check(Part::Route("a"), "{}", "route \"a\": source is required");
     check(Part::Endpoint("e"), "{}", "type is required");
     check(Part::Enrichment("k"), r#"{"key":7}"#, "must match \"k\" in the path");
+}
+
+#[test]
+fn a_secret_in_base64_needs_no_padding_and_a_new_one_must_decode() {
+    for (secret, key) in [
+        ("plain secret text", Some("plain secret text")),
+        ("whsec_cGxhaW4gc2VjcmV0IHRleHQ=", Some("plain secret text")),
+        ("whsec_cGxhaW4gc2VjcmV0IHRleHQ", Some("plain secret text")),
+        ("whsec_plain secret text", None),
+    ] {
+        let hook =
+            json!({"type": "webhook", "name": "h", "url": "http://a.test", "secret": secret});
+        let routing = Routing::from_json(&json!({"endpoints": [hook]})).unwrap();
+        let crate::routing::EndpointKind::Webhook(webhook) = &routing.endpoints[0].kind else {
+            panic!()
+        };
+        assert_eq!(webhook.key().as_deref(), key.map(str::as_bytes), "{secret}");
+        assert_eq!(routing.check_new_secrets(&Routing::default()).is_ok(), key.is_some());
+        assert_eq!(routing.check_new_secrets(&routing), Ok(()));
+    }
 }

@@ -64,9 +64,9 @@ fn message_takes_all_matching_routes_or_the_fallback() {
     ] {
         let message = message(properties);
         let fallback = if expected.is_empty() { "events" } else { expected };
-        assert_eq!(route_telemetry(&with, properties), fallback, "{properties:?}");
-        for table in [&disabled, &without] {
-            assert_eq!(route_telemetry(table, properties), expected, "{properties:?}");
+        assert_eq!(route_telemetry(&disabled, properties), expected, "{properties:?}");
+        for table in [&with, &without] {
+            assert_eq!(route_telemetry(table, properties), fallback, "{properties:?}");
         }
         assert_eq!(endpoints_of(&with, MessageSource::TwinChange, &message), "", "{properties:?}");
     }

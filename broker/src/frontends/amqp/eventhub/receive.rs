@@ -122,7 +122,8 @@ pub(crate) fn attach(
         let text = no_partition(source.as_ref(), partition);
         return Err(Error::new(condition::ARGUMENT_OUT_OF_RANGE, text));
     };
-    let position = source.resolve(partition, start_position(attach.source.as_ref())?);
+    let is_tracked = attach.properties.as_ref().is_none_or(|all| all.get(UNTRACKED).is_none());
+    let mut position = start_position(attach.source.as_ref())?;
     let seat = Seat {
         router: router.clone(),
         built_in: built_in.clone(),
@@ -137,10 +138,14 @@ pub(crate) fn attach(
         }
         None => address.to_string(),
     };
-    let is_tracked = attach.properties.as_ref().is_none_or(|all| all.get(UNTRACKED).is_none());
     let bounds = (!source.has_replica(partition)).then(|| source.bounds(partition));
+    let events = source.clone();
     let start = async move {
-        let next = position.await.map_err(position_error)?;
+        if is_tracked {
+            position =
+                seat.router.check_start(Stream(seat.log), &seat.group, partition, position).await;
+        }
+        let next = events.resolve(partition, position).await.map_err(position_error)?;
         let log = OptionFuture::from(bounds).await.transpose().map_err(position_error)?;
         let admission = seat.take().await?;
         Ok((next, log.unwrap_or_default(), seat.hold(admission).boxed_local()))

@@ -60,7 +60,7 @@ fn endpoint_patch() -> Value {
         "secret": member("string", "The key with which the requests to a webhook are signed"),
         "headers": member("object", "Additional headers for a webhook, by name"),
         "timeoutInSeconds": {"type": "integer"},
-        "maxDeliveryCount": member("integer", "By default, the hub retries until the retention ends"),
+        "maxDeliveryCount": member("integer", "By default, the hub retries without a limit"),
         "retryDelayInSeconds": {"type": "integer"},
         "maxRetryDelayInSeconds": {"type": "integer"},
         "deadLetterEndpointName": {"type": "string"},

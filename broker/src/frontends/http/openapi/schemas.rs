@@ -316,6 +316,9 @@ fn setting_schema(setting: &Setting) -> Value {
         Rule::Number(allowed) => {
             json!({"type": "integer", "minimum": allowed.start(), "maximum": allowed.end()})
         }
+        Rule::Limit(min) => {
+            json!({"type": "integer", "minimum": 0, "anyOf": [{"minimum": min}, {"maximum": 0}]})
+        }
         Rule::Flag => json!({"type": "boolean"}),
         Rule::OneOf(texts) => json!({"type": "string", "enum": texts}),
         Rule::IdScope => json!({"type": "string", "pattern": "^[0-9][0-9A-Za-z]{0,31}$"}),

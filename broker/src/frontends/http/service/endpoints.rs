@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use ironhub_api::replies::status::Redelivery;
+use ironhub_api::replies::status::{DiscardedLetters, Redelivery};
 use ironhub_api::requests::hub::GetRouting;
 use ironhub_api::requests::inspection::{Redeliver, RetryEndpoint, Search};
+use ironhub_api::requests::retention::DiscardDeadLetters;
 use ironhub_domain::HubError;
 use ironhub_domain::console::Role;
 use ironhub_domain::ids::PartitionId;
@@ -72,15 +73,25 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         |call| Box::pin(list_dead_letters(call)),
     )
     .role(Role::Owner)
-    .doc("List the dead letters of an endpoint, the newest first", OBJECT)
+    .doc("List the unsent dead letters of an endpoint, the newest first", OBJECT)
     .query(&[("deviceId", "Id"), ("contains", "Text"), ("before", "Text"), ("top", "Top")]),
     Operation::new("POST", &["routing/endpoints/{}/redeliver"], "redeliver", ACCESS, |call| {
         Box::pin(redeliver(call))
     })
     .role(Role::Owner)
-    .doc("Send the dead letters in the dead-letter endpoint of an endpoint again", OBJECT)
+    .doc("Send the dead letters of an endpoint again", OBJECT)
     .query(&[("before", "Text")])
     .changes(Subject::Hub, "Sent the dead letters of {} again"),
+    Operation::new(
+        "POST",
+        &["routing/endpoints/{}/discard"],
+        "discard_dead_letters",
+        ACCESS,
+        |call| Box::pin(discard(call)),
+    )
+    .role(Role::Owner)
+    .doc("Give up the unsent dead letters of an endpoint", OBJECT)
+    .changes(Subject::Hub, "Discarded the dead letters of {}"),
 ];
 
 fn find<'a>(routing: &'a mut Routing, name: &str) -> Result<&'a mut Endpoint, HttpError> {
@@ -162,50 +173,62 @@ async fn test(call: Call<'_>) -> Result<Reply, HttpError> {
     typed_reply(&router.test_endpoint(find(&mut routing, name)?).await?)
 }
 
-/// The event log with the dead letters of the endpoint in the path.
-fn find_dead_letters(call: &Call<'_>) -> Result<Stream, HttpError> {
-    let name = call.id();
-    let endpoints = call.context.router.list_endpoints();
-    let find = |name: &str| endpoints.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name));
-    let (.., kind) = find(name).ok_or_else(|| HttpError::not_found("endpoint", name))?;
-    let Some(log) = kind.dead_letters() else {
-        return refuse(format!("endpoint {name:?} has no dead-letter endpoint"));
-    };
-    match find(log) {
-        Some((_, stream, EndpointKind::EventLog)) => Ok(*stream),
-        _ => refuse(format!(
-            "the dead letters of {name:?} are blobs of the storage endpoint {log:?}; read them there"
-        )),
+/// The logs with the dead letters of the endpoint in the path.
+fn find_dead_letters(call: &Call<'_>) -> Result<Vec<Stream>, HttpError> {
+    let (name, router) = (call.id(), &call.context.router);
+    let mut logs =
+        router.list_dead_letter_logs(name).ok_or_else(|| HttpError::not_found("endpoint", name))?;
+    if router.cluster_version() < ClusterVersion::V0_3 {
+        logs.retain(|log| *log != log.dead_letters());
     }
+    if logs.is_empty() {
+        return refuse(format!("endpoint {name:?} has no event log for dead letters"));
+    }
+    Ok(logs)
 }
 
 async fn list_dead_letters(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    let first = find_dead_letters(&call)?.first().copied();
     let search = Search {
-        stream: Some(find_dead_letters(&call)?),
+        stream: first.filter(|_| router.cluster_version() < ClusterVersion::V0_3),
         dead_letters_of: Some(call.id().into()),
         ..read_search(&call, MESSAGES_MAX)?
     };
-    typed_reply(&search_messages(&call.context.router, search).await?)
+    typed_reply(&search_messages(router, search).await?)
 }
 
 async fn redeliver(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     router.cluster_version().require(ClusterVersion::V0_2, "sending dead letters again")?;
-    let stream = find_dead_letters(&call)?;
     // A message that fails again is a new dead letter, and must not keep this request running.
     let before = read_before(&call)?.unwrap_or_else(clock::now);
     let start = Instant::now();
     let mut count = 0;
-    let mut partition = PartitionId::Device(0);
-    while partition.exists(router.partitions()) {
-        if start.elapsed() > REDELIVERY_TIME {
-            return typed_reply(&Redelivery { count, before: Some(before) });
-        }
-        let (sent, is_complete) = router.call(Redeliver { partition, stream, before }).await?;
-        count += sent;
-        if is_complete {
-            partition = partition.next();
+    for stream in find_dead_letters(&call)? {
+        let mut partition = PartitionId::Device(0);
+        while partition.exists(router.partitions()) {
+            if start.elapsed() > REDELIVERY_TIME {
+                return typed_reply(&Redelivery { count, before: Some(before) });
+            }
+            let (sent, is_complete) = router.call(Redeliver { partition, stream, before }).await?;
+            count += sent;
+            if is_complete {
+                partition = partition.next();
+            }
         }
     }
     typed_reply(&Redelivery { count, before: None })
+}
+
+async fn discard(call: Call<'_>) -> Result<Reply, HttpError> {
+    let router = &call.context.router;
+    router.cluster_version().require(ClusterVersion::V0_3, "discarding dead letters")?;
+    let mut count = 0;
+    for stream in find_dead_letters(&call)? {
+        for partition in PartitionId::devices(router.partitions()) {
+            count += router.call(DiscardDeadLetters { partition, stream }).await?;
+        }
+    }
+    typed_reply(&DiscardedLetters { count })
 }

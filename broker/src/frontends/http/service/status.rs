@@ -19,6 +19,7 @@ use ironhub_domain::console::Role;
 use ironhub_domain::loss::Loss;
 use ironhub_domain::monitor::{Problem, Severity, Span};
 
+use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
 use ironhub_domain::routing::EndpointKind;
 use ironhub_domain::time::UnixMs;
 use tokio::time::timeout;
@@ -36,7 +37,7 @@ use crate::router::Router;
 const PART_TIME: Duration = Duration::from_secs(2);
 
 /// The system leader finds these problems, but they are not about its node.
-const HUB_PROBLEMS: [&str; 2] = ["LoginsRefused", "RolloutHalted"];
+const HUB_PROBLEMS: [&str; 3] = ["EventsOverdue", "LoginsRefused", "RolloutHalted"];
 
 /// Number of changes in the status.
 const CHANGES_MAX: usize = 20;
@@ -131,12 +132,14 @@ async fn list_destinations(router: &Router) -> Result<Destinations, HubError> {
     let mut found = Destinations { missing_nodes: list.missing_nodes, ..Destinations::default() };
     for log in &list.logs {
         found.rows.extend(log.groups.iter().map(|group| describe_group(&log.name, group)));
+        let groups = log.groups.iter();
         found
             .problems
-            .extend(log.groups.iter().filter_map(|group| find_lag(&log.name, group, now)));
+            .extend(groups.filter_map(|group| find_lag(&log.name, group, list.keeps_unread, now)));
     }
     for ((name, _, kind), health) in endpoints.into_iter().zip(reports) {
         found.problems.extend(find_failure(&name, &health, now));
+        found.problems.extend(find_dead_letters(&name, &health, now));
         let oldest = health.oldest_message_time.unwrap_or(now);
         found.rows.push(DestinationStatus {
             name,
@@ -171,7 +174,7 @@ fn describe_group(log: &str, group: &GroupLag) -> DestinationStatus {
     }
 }
 
-fn find_lag(log: &str, group: &GroupLag, now: UnixMs) -> Option<Problem> {
+fn find_lag(log: &str, group: &GroupLag, keeps_unread: bool, now: UnixMs) -> Option<Problem> {
     let GroupLag { name, lag, .. } = group;
     let since = group.behind_since?;
     // Kafka clients choose the name, and people copy these commands.
@@ -192,6 +195,9 @@ fn find_lag(log: &str, group: &GroupLag, now: UnixMs) -> Option<Problem> {
     let name = name.replace('`', "'");
     let forget = format!("If that is intended, run `ironhub {command} {forget}`.");
     let (summary, next_step) = match group.state {
+        GroupState::NeverRead if name != DEFAULT_CONSUMER_GROUP => {
+            (format!("The consumer group `{name}` has never read"), forget)
+        }
         GroupState::NeverRead | GroupState::Unused => {
             (format!("Nobody reads the event log `{log}`"), forget)
         }
@@ -207,6 +213,9 @@ fn find_lag(log: &str, group: &GroupLag, now: UnixMs) -> Option<Problem> {
         ),
     };
     let loss = match (lag.expired_events, group.expiry_time) {
+        (0, _) if keeps_unread && group.state != GroupState::NeverRead => {
+            "The hub keeps them beyond the retention time while its disks have room".into()
+        }
         (0, Some(expiry)) => {
             format!("The first one expires in {}", describe_time_until(expiry, now))
         }
@@ -242,6 +251,16 @@ fn find_failure(name: &str, health: &HealthReport, now: UnixMs) -> Option<Proble
         "Its last error: {error}. {waiting} `ironhub endpoint status {name}` shows the response."
     );
     Some(Problem::new("EndpointFailing", name, &summary, &advice, health.unhealthy_since?))
+}
+
+fn find_dead_letters(name: &str, health: &HealthReport, now: UnixMs) -> Option<Problem> {
+    let count = health.waiting_dead_letters.filter(|count| *count > 0)?;
+    let summary = format!("The endpoint `{name}` has unsent dead letters: {count}");
+    let advice = format!(
+        "`ironhub endpoint dead-letters {name}` shows their reasons. Then run `ironhub endpoint redeliver {name}`, or `ironhub endpoint discard {name}`."
+    );
+    let since = health.oldest_dead_letter_time.unwrap_or(now);
+    Some(Problem::new("DeadLetters", name, &summary, &advice, since))
 }
 
 fn describe_time_until(time: UnixMs, now: UnixMs) -> String {

@@ -3,12 +3,13 @@
 //! Like all deliveries, it repeats events after a failure. The table still has each one once: no failover or restore changes the
 //! [`TableKey`](ironhub_domain::event::TableKey) of a message or gives it to another one, and the insert skips keys that exist.
 
+mod noisy;
 mod row;
 mod table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ironhub_api::requests::inspection::DeliveryOutcome;
 use ironhub_domain::event::Event;
@@ -18,9 +19,10 @@ use tokio::sync::Semaphore;
 
 use super::endpoint_log::EndpointLog;
 use crate::leader::run_blocking;
+use noisy::NoisyDevices;
 use row::Row;
-use table::Connection;
 pub(super) use table::Table;
+use table::{Connection, InsertError};
 
 /// Connections of one endpoint on one node. PostgreSQL accepts 100 by default, and a hub can have 1,024 partitions.
 const CONNECTIONS_MAX: usize = 4;
@@ -49,24 +51,29 @@ impl Default for Pool {
 pub(super) async fn run(mut log: EndpointLog, table: Table, pool: Arc<Pool>) {
     log.open().await;
     let (mut pause, mut batch_events) = (PAUSE_MIN, BATCH_EVENTS);
+    let mut noisy = NoisyDevices::default();
     loop {
         log.wait().await;
 
         let end = log.bounds().next_sequence;
-        match deliver(&mut log, &table, &pool, batch_events).await {
+        match deliver(&mut log, &table, &pool, &mut noisy, batch_events).await {
             Ok(()) => {
                 (pause, batch_events) = (PAUSE_MIN, BATCH_EVENTS.min(2 * batch_events));
                 if log.next() >= end {
                     tokio::time::sleep(LINGER_TIME).await;
                 }
             }
-            Err(why) => {
+            Err(error) => {
+                let why = error.to_string();
                 tracing::debug!(endpoint = log.endpoint, partition = %log.partition.id(), why, "failed to deliver events");
                 log.count_failure(&why);
-                log.give_up_overdue(&why).await;
                 log.pause(pause.mul_f64(rand::random_range(0.5..1.0)), None).await;
-                // With slow triggers, only a smaller batch ends in time.
-                (pause, batch_events) = (PAUSE_MAX.min(2 * pause), batch_events.div_ceil(2));
+                pause = PAUSE_MAX.min(2 * pause);
+                batch_events = match error {
+                    // With slow triggers, only a smaller batch ends in time.
+                    InsertError::Server(_) => batch_events.div_ceil(2),
+                    InsertError::Schema(_) => BATCH_EVENTS,
+                };
             }
         }
     }
@@ -77,8 +84,9 @@ async fn deliver(
     log: &mut EndpointLog,
     table: &Table,
     pool: &Pool,
+    noisy: &mut NoisyDevices,
     events_max: usize,
-) -> Result<(), String> {
+) -> Result<(), InsertError> {
     // Before the read, so that only a few batches are in memory.
     let turn = loop {
         log.wait_for_permission().await;
@@ -95,7 +103,12 @@ async fn deliver(
         let rows = Vec::from_iter(events.iter().map(|event| Row::new(event, format)));
         Ok((events, rows))
     });
-    let (events, rows) = read.await.flatten().map_err(|error| error.to_string())?;
+    let (events, mut rows) =
+        read.await.flatten().map_err(|error| InsertError::Server(error.to_string()))?;
+    let devices = Vec::from_iter(events.iter().map(|event| &event.origin.device));
+    let untried = noisy.select_untried(&devices);
+    untried.iter().for_each(|index| rows[*index] = Err(noisy::UNTRIED));
+    let start = Instant::now();
     let mut spans =
         ironhub_traces::deliver(partition, Destination::Endpoint(&log.endpoint), &events);
     let mut connection = pool.idle.lock().pop();
@@ -103,7 +116,10 @@ async fn deliver(
         insert_all(table, &mut connection, &rows).await.inspect_err(|why| spans.fail(why))?;
     pool.idle.lock().extend(connection);
     drop((spans, rows, turn));
-    finish(log, events, refusals).await;
+    // Otherwise the next attempt repeats the batch with all its rows.
+    if noisy.count(&devices, |index| refusals.contains_key(&index), &untried, start.elapsed()) {
+        finish(log, events, refusals).await;
+    }
     Ok(())
 }
 
@@ -112,7 +128,7 @@ async fn insert_all(
     table: &Table,
     connection: &mut Option<Connection>,
     rows: &[Result<Row, &str>],
-) -> Result<BTreeMap<usize, String>, String> {
+) -> Result<BTreeMap<usize, String>, InsertError> {
     let invalid = rows
         .iter()
         .enumerate()
@@ -142,7 +158,7 @@ async fn finish(log: &mut EndpointLog, events: Vec<Event>, mut refusals: BTreeMa
     }
     log.add_receipts(&delivered, DeliveryOutcome::Delivered, "");
     if delivered.is_empty() {
-        // A table without a partition for today must raise the alert. The reason can quote a message, and viewers see this text.
+        // A constraint that fits no row must raise the alert. The reason can quote a message, and viewers see this text.
         log.count_failure(&format!(
             "the database refused all rows; see `ironhub endpoint dead-letters {}`",
             log.endpoint
