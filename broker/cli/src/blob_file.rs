@@ -40,6 +40,9 @@ pub(crate) async fn upload(
     bar.finish_and_clear();
     uploaded.map_err(|error| match error {
         BlobTransferError::Client(error) => CommandError::Client(error),
+        BlobTransferError::File(error) if error.kind() == io::ErrorKind::InvalidData => {
+            CommandError::Refused(format!("{}: {error}", file.display()))
+        }
         BlobTransferError::File(error) => unreadable(file, &error),
     })
 }

@@ -89,7 +89,7 @@ def test_each_command_names_its_effect_and_changes_nothing_without_consent(hub, 
     ironhub(hub, "device", "simulate", "child-1", "--messages", "2", "--interval", "1ms")
     until(lambda: routing.health(hub, "hook")["backlog"] == 2, "the waiting messages")
     (tmp_path / "devices.txt").write_text(
-        '{"id": "gw", "importMode": "delete"}\n{"id": "a"}\n{"id": "b", "importMode": "create"}\n'
+        '{"id": "gw", "importMode": "delete"}\n{"id": "a", "importMode": "update"}\n{"id": "c"}\n{"id": "b", "importMode": "create"}\n'
     )
     (tmp_path / "routing.json").write_text("{}")
     (tmp_path / "log.json").write_text('{"endpoints": {"eventHubs": [{"name": "hook"}]}}')

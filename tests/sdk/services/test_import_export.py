@@ -166,14 +166,68 @@ def test_service_sdks_import_and_export(hub):
     assert line["authentication"]["symmetricKey"] == {"primaryKey": None, "secondaryKey": None}
 
 
+def merge(hub, lines, *flags, expect=0):
+    """Runs `ironhub import`, and returns its messages."""
+    return cli(
+        hub, "import", *flags, "-", text="".join(json.dumps(line) + "\n" for line in lines), expect=expect
+    ).stderr
+
+
 def test_command_line_shows_import_errors(hub):
-    text = '{"id":"cli-1"}\n{"id":"cli-1","importMode":"create"}\nno json\n{"id":"cli-2"}\n'
+    text = '{"id":"cli-1"}\n{"id":"cli-1","importMode":"create"}\n{"id":"cli-2"}\n'
     output = cli(hub, "import", "-", text=text, expect=1)
     assert "line 2: cli-1: " in output.stderr and "(409001)" in output.stderr, output.stderr
-    assert "line 3: " in output.stderr and "2 of 4 lines failed" in output.stderr, output.stderr
+    assert "created 2, " in output.stderr and "1 of 3 lines failed" in output.stderr, output.stderr
     output = cli(hub, "import", "--json", "-", text=text, expect=1)
-    assert [error["line"] for error in json.loads(output.stdout)["errors"]] == [2, 3]
+    assert [error["line"] for error in json.loads(output.stdout)["errors"]] == [2]
     assert "cannot read" in cli(hub, "import", "no-such-file", expect=2).stderr
+
+
+def test_command_line_imports_nothing_if_a_late_line_is_invalid(hub):
+    lines = [{"id": f"checked-{n}"} for n in range(1500)]
+    lines += [{"id": "flat", "site": "north"}, {"id": "large", "tags": {f"t{n}": "x" * 1000 for n in range(200)}}]
+    report = merge(hub, lines, expect=1)
+    assert "line 1501: flat: " in report and '"site"' in report and "line 1502: large: " in report, report
+    assert "2 lines are invalid; nothing was imported" in report
+    assert hub.registry.get("checked-0").status == 404
+
+
+def test_second_import_keeps_existing_devices_unless_told_otherwise(hub):
+    certificate = {"type": "selfSigned", "x509Thumbprint": {"primaryThumbprint": "A" * 40}}
+    desired = {"setpoint": 21, "$version": 57}
+    keys = {"type": "sas", "symmetricKey": {"primaryKey": KEY, "secondaryKey": KEY}}
+    wave = [
+        {"id": "wave-1", "status": "enabled", "authentication": certificate, "properties": {"desired": desired}},
+        {"id": "wave-gw", "capabilities": {"iotEdge": True}},
+        {"id": "wave-gw", "moduleId": "$edgeAgent", "authentication": keys},
+    ]
+    assert "created 3, updated 0, deleted 0, skipped 0" in merge(hub, wave)
+    agent = hub.registry.request("GET", "/devices/wave-gw/modules/$edgeAgent").json
+    assert agent["authentication"]["symmetricKey"] == keys["symmetricKey"]
+
+    def state():
+        device, twin = hub.registry.get("wave-1").json, hub.registry.request("GET", "/twins/wave-1").json
+        values = twin["properties"]["desired"]
+        return device["statusReason"], device["authentication"]["type"], values["setpoint"], values["$version"]
+
+    assert state() == (None, "selfSigned", 21, 57)
+    cli(hub, "device", "disable", "wave-1", "--reason", "stolen")
+    hub.registry.request("PATCH", "/twins/wave-1", {"properties": {"desired": {"setpoint": 18}}})
+    changed = ("stolen", "selfSigned", 18, 58)
+
+    wave.append({"id": "wave-2"})
+    assert "dry run: created 1, updated 3, " in merge(hub, wave, "--replace", "--dry-run")
+    assert "created 1, updated 0, deleted 0, skipped 3" in merge(hub, wave)
+    assert state() == changed
+    assert "updated 1" in merge(hub, [{"id": "wave-1", "tags": {"site": "a"}}], "--replace")
+    assert "updated 1" in merge(hub, [{"id": "wave-1", "importMode": "createOrUpdate", "tags": {"site": "b"}}])
+    assert state() == changed
+    assert "updated 4" in merge(hub, wave, "--replace")
+    assert state() == (None, "selfSigned", 21, 59)
+
+    # A job of Azure's API replaces the identity.
+    import_lines(hub, [{"id": "wave-1"}])
+    assert state() == (None, "sas", 21, 59)
 
 
 def test_only_one_transfer_job_runs_and_it_can_be_cancelled(hub):

@@ -1,5 +1,6 @@
 //! Operations on many identities.
 
+use ironhub_domain::registry::import::{MergeCounts, MergeOptions};
 use ironhub_domain::registry::{
     ImportItem, ImportMode, ItemFault, RegenerateRequest, RegistryOperation, RotatedKeys,
     TwinImport,
@@ -11,7 +12,10 @@ names!(ImportMode {
     1 Create, 2 Update, 3 UpdateIfMatch, 4 CreateOrUpdate, 5 CreateOrUpdateIfMatch, 6 Delete,
     7 DeleteIfMatch, 8 UpdateTwin, 9 UpdateTwinIfMatch
 });
-message!(TwinImport { 1 update as Inline, 3 precondition, 4 reported });
+// It is inlined, and the command has its own field in the place of number 5.
+message!(TwinImport { 1 update as Inline, 3 precondition, 4 reported, 6 desired_version });
+message!(MergeOptions { 1 replace, 2 dry_run });
+message!(MergeCounts { 1 created, 2 updated, 3 deleted, 4 skipped });
 choice!(RegistryOperation {
     1 PutDevice { 1 mode, 2 request, 3 twin },
     2 PutModule { 1 mode, 2 request, 3 twin },

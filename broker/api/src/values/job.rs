@@ -111,14 +111,14 @@ choice!(TransferDirection {
     1 Export { 1 output, 2 blob, 3 without_keys },
     2 Import { 1 input, 2 blob, 3 output }
 });
-message!(TransferRequest { 1 direction, 2 configurations });
+message!(TransferRequest { 1 direction, 2 configurations, 3 merge });
 message!(TransferJob {
     1 id, 2 request, 3 created, 4 started, 5 end, 6 status, 7 done, 8 configurations_done,
-    9 failed, 10 restarted, 11 progress, 12 failure_reason
+    9 failed, 10 restarted, 11 progress, 12 failure_reason, 13 counts
 });
 choice!(TransferEvent {
     1 Begin,
-    2 Progress { 1 done, 2 configurations_done, 3 failed, 4 percent },
+    2 Progress { 1 done, 2 configurations_done, 3 failed, 4 percent, 5 counts },
     3 Restart,
     4 Complete,
     5 Fail { 1 reason },

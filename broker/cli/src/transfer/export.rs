@@ -8,7 +8,7 @@ use ironhub_domain::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
 use serde_json::{Value, json};
 
 use super::TransferArgs;
-use super::watch::run_job;
+use super::watch::{check_end, run_job};
 use crate::blob_file::{self, DASH};
 use crate::connection::HubConnection;
 use crate::output::print_json;
@@ -49,12 +49,14 @@ pub async fn export(args: &ExportArgs) -> Result<(), CommandError> {
     if let Some(uri) = &args.transfer.container_uri {
         let request = request(args, uri, &args.transfer.blob);
         let job = run_job(&hub.rest(), &request, "Exporting").await?;
+        check_end(&job)?;
         return conclude(args, &job);
     }
     let mut container = args.transfer.temporary(&hub).await?;
     let outcome = async {
         let request = request(args, &container.url(), DEVICES_BLOB);
         let job = run_job(&hub.rest(), &request, "Exporting").await?;
+        check_end(&job)?;
         let blobs: &[&str] = if args.include_configurations {
             &[DEVICES_BLOB, CONFIGURATIONS_BLOB]
         } else {

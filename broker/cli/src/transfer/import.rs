@@ -1,25 +1,26 @@
 //! `ironhub import`.
 
 use std::io::{self, BufRead, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use ironhub_client::blobs::BlobContainer;
-use ironhub_domain::job::TransferView;
 use ironhub_domain::job::transfer::{
     CONFIGURATION_ERRORS_BLOB, CONFIGURATIONS_BLOB, DEVICES_BLOB, ERRORS_BLOB,
 };
+use ironhub_domain::job::{JobStatus, TransferView};
+use ironhub_domain::registry::ImportMode;
 use ironhub_domain::registry::import::fault::{LoggedError, LoggedIdentity};
-use ironhub_domain::registry::{ImportItem, ImportMode};
+use ironhub_domain::registry::import::{MergeCounts, MergeLine};
 use serde_json::{Value, json};
 
 use super::TransferArgs;
 use super::split::DeviceLines;
-use super::watch::run_job;
+use super::watch::{check_end, run_job};
 use crate::confirmation::{Confirmation, Effect, count};
 use crate::connection::HubConnection;
 use crate::output::{escape, print_json};
-use crate::{CommandError, blob_file, hint};
+use crate::{CommandError, blob_file};
 
 const EXAMPLES: &str = "\
 Import a file that another hub or Azure IoT Hub has exported:
@@ -28,9 +29,13 @@ Import a file that another hub or Azure IoT Hub has exported:
 Import from a container in Azure Blob Storage:
   ironhub import --container-uri 'https://account.blob.core.windows.net/registry?sv=…&sig=…'
 
-Each line contains a device or module. Its importMode selects the operation: create, update,
-createOrUpdate (default), delete, updateTwin and others. The command prints errors with their line
-numbers, continues with the other lines, and then exits with code 1.";
+Count the devices that a file would create or replace:
+  ironhub import --replace --dry-run devices.txt
+
+Each line contains a device or module. If one is invalid, nothing is imported. The command creates
+missing devices and skips existing ones, unless you pass --replace or the line has an importMode:
+create, update, createOrUpdate, delete, updateTwin and others. An update keeps the status, the
+credentials and the twin sections that its line omits.";
 
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -38,6 +43,12 @@ pub struct ImportArgs {
     /// Input file with one JSON object per line; - reads standard input
     #[arg(value_name = "FILE", required_unless_present = "container_uri")]
     pub file: Option<PathBuf>,
+    /// Update devices, modules and configurations that exist, instead of skipping them
+    #[arg(long)]
+    pub replace: bool,
+    /// Check and count the lines, but change nothing
+    #[arg(long)]
+    pub dry_run: bool,
     /// Import configurations, too: those in the file, or in the blob configurations.txt of a container
     #[arg(long)]
     pub include_configurations: bool,
@@ -50,10 +61,10 @@ pub struct ImportArgs {
 
 pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
     let hub = HubConnection::find(&args.transfer.connection)?;
-    args.confirmation.ask(async { describe_effect(args.file.as_deref()) }).await?;
+    args.confirmation.ask(async { describe_effect(args) }).await?;
     let Some(file) = &args.file else {
         let uri = args.transfer.container_uri.as_deref().unwrap_or_default();
-        let request = request(uri, &args.transfer.blob, args.include_configurations);
+        let request = request(args, uri, &args.transfer.blob);
         let job = run_job(&hub.rest(), &request, "Importing").await?;
         if args.transfer.json {
             print_json(&job)?;
@@ -63,7 +74,7 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
         } else {
             ERRORS_BLOB.to_owned()
         };
-        return conclude(&job, &format!(", see {logs} in the container"));
+        return conclude(args, &job, &format!(", see {logs} in the container"));
     };
     // Open the file first, so that an error leaves nothing to clean up.
     let (source, length) = blob_file::open(file)?;
@@ -80,7 +91,7 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
         if args.include_configurations {
             blob_file::upload(&mut container, CONFIGURATIONS_BLOB, &mut configurations, 0, file).await?;
         }
-        let request = request(&container.url(), DEVICES_BLOB, args.include_configurations);
+        let request = request(args, &container.url(), DEVICES_BLOB);
         let job = run_job(&hub.rest(), &request, "Importing").await?;
         report(args, &mut container, job).await
     }
@@ -89,23 +100,27 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
     let removed = container.delete().await;
     let job = outcome?;
     removed?;
-    conclude(&job, "")
+    conclude(args, &job, "")
 }
 
-fn describe_effect(file: Option<&Path>) -> Effect {
+fn describe_effect(args: &ImportArgs) -> Effect {
+    if args.dry_run {
+        return Ok(None);
+    }
     // A pipe can be read only once.
-    let Some(file) = file.filter(|file| file.is_file()) else {
-        return Ok(Some(
-            "The import replaces or deletes the existing devices that it names.".into(),
-        ));
+    let Some(file) = args.file.as_deref().filter(|file| file.is_file()) else {
+        let lines = if args.replace { "that it names" } else { "whose lines have an importMode" };
+        return Ok(Some(format!("The import updates or deletes the existing devices {lines}.")));
     };
     let mut deleted = 0;
     let mut replaced = 0;
     for line in BufReader::new(DeviceLines::new(blob_file::open(file)?.0)).split(b'\n') {
-        match ImportItem::parse(&line?).map(|item| item.mode) {
-            Ok(ImportMode::Create) | Err(_) => {}
-            Ok(ImportMode::Delete | ImportMode::DeleteIfMatch) => deleted += 1,
-            Ok(_) => replaced += 1,
+        let line = line.map_err(|error| blob_file::unreadable(file, &error))?;
+        let line = MergeLine::parse(&line).ok().filter(|line| line.has_mode || args.replace);
+        match line.map(|line| line.item.mode) {
+            Some(ImportMode::Create) | None => {}
+            Some(ImportMode::Delete | ImportMode::DeleteIfMatch) => deleted += 1,
+            Some(_) => replaced += 1,
         }
     }
     Ok((deleted + replaced > 0).then(|| {
@@ -114,13 +129,15 @@ fn describe_effect(file: Option<&Path>) -> Effect {
     }))
 }
 
-fn request(uri: &str, blob: &str, include_configurations: bool) -> Value {
+fn request(args: &ImportArgs, uri: &str, blob: &str) -> Value {
     json!({
-        "type": "import",
+        "type": "merge",
+        "replace": args.replace,
+        "dryRun": args.dry_run,
         "inputBlobContainerUri": uri,
         "inputBlobName": blob,
         "outputBlobContainerUri": uri,
-        "includeConfigurations": include_configurations,
+        "includeConfigurations": args.include_configurations,
     })
 }
 
@@ -192,13 +209,27 @@ fn format_error(error: &LoggedError) -> String {
     escape(&format!("{place}:{identity} {} ({})", error.error_status, error.error_code))
 }
 
-fn conclude(job: &TransferView, where_to_look: &str) -> Result<(), CommandError> {
+fn conclude(
+    args: &ImportArgs,
+    job: &TransferView,
+    where_to_look: &str,
+) -> Result<(), CommandError> {
     let TransferView { processed_count: lines, failed_count: failed, .. } = *job;
+    let MergeCounts { created, updated, deleted, skipped } = job.counts.unwrap_or_default();
+    if job.status == JobStatus::Completed || lines > 0 {
+        let mode = if args.dry_run { "dry run: " } else { "" };
+        eprintln!(
+            "{mode}created {created}, updated {updated}, deleted {deleted}, skipped {skipped} that exist"
+        );
+    }
+    if let (Some(reason), 1..) = (&job.failure_reason, failed) {
+        return Err(CommandError::Refused(format!("{reason}{where_to_look}")));
+    }
+    check_end(job)?;
     if failed > 0 {
         let why = format!("{failed} of {lines} lines failed{where_to_look}");
         return Err(CommandError::Refused(why));
     }
-    hint(&format!("{lines} lines imported."));
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use crate::{CommandError, progress_bar};
 /// Polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Creates a job and waits until it has ended. Ctrl-C cancels the job.
+/// Creates a job and waits until it has ended, in any state. Ctrl-C cancels the job.
 pub(super) async fn run_job(
     rest: &RestClient,
     request: &Value,
@@ -36,9 +36,15 @@ pub(super) async fn run_job(
         job = ironhub_client::retry(async || rest.transfer(&id).await).await?;
     };
     bar.finish_and_clear();
-    ended?;
+    ended.map(|()| job)
+}
+
+/// Fails unless the job has completed.
+pub(super) fn check_end(job: &TransferView) -> Result<(), CommandError> {
     match job.status {
-        JobStatus::Completed => Ok(job),
-        status => Err(describe_end(&format!("job {id}"), status, job.failure_reason)),
+        JobStatus::Completed => Ok(()),
+        status => {
+            Err(describe_end(&format!("job {}", job.job_id), status, job.failure_reason.clone()))
+        }
     }
 }

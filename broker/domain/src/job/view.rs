@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::job::device::DeviceJob;
 use crate::job::record::{DeviceChange, Job, JobAction, JobStatistics, TwinJob};
 use crate::job::status::{JobStatus, JobType};
+use crate::registry::import::MergeCounts;
 use crate::time::UnixMs;
 use crate::twin::{Object, SectionChange};
 
@@ -66,6 +67,9 @@ pub struct TransferView {
     pub progress: u8,
     pub processed_count: u64,
     pub failed_count: u64,
+    /// Only a merge has them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub counts: Option<MergeCounts>,
     pub start_time_utc: UnixMs,
     pub end_time_utc: Option<UnixMs>,
     pub failure_reason: Option<String>,

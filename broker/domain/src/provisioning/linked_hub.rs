@@ -13,7 +13,7 @@ use crate::limits::IMPORT_LINE_BYTES_MAX;
 use crate::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ImportItem, RegistryOperation, TwinImport,
 };
-use crate::twin::parse::take_reported;
+use crate::twin::parse::{read_desired_version, take_reported};
 use crate::twin::{SectionChange, TwinUpdate};
 
 /// The highest weight, as in Azure.
@@ -68,8 +68,10 @@ pub fn read_identity(device: &DeviceId, body: &[u8]) -> Result<(DeviceRequest, S
 /// Reads the response to `GET /twins/{id}`.
 pub fn read_twin(body: &[u8]) -> Result<TwinImport, HubError> {
     let mut json = parse_object(body, RESPONSE_BYTES_MAX)?;
+    let desired_version = read_desired_version(&json);
     let update = TwinUpdate::take(&mut json, SectionChange::Replace)?;
-    Ok(TwinImport { update, precondition: IfMatch::Any, reported: take_reported(&mut json)? })
+    let reported = take_reported(&mut json)?;
+    Ok(TwinImport { update, precondition: IfMatch::Any, reported, desired_version })
 }
 
 /// Whether a refused request can succeed when the registration is repeated. A bulk request has the status 400 for all errors
@@ -104,6 +106,9 @@ pub fn write_identity(
     let mut item = twin.map_or_else(|| json!({}), |twin| twin_json(&twin.update));
     if let Some(reported) = twin.and_then(|twin| twin.reported.clone()) {
         item["properties"]["reported"] = reported.into();
+    }
+    if let Some(version) = twin.and_then(|twin| twin.desired_version) {
+        item["properties"]["desired"]["$version"] = version.into();
     }
     item["id"] = device.id.as_str().into();
     item["importMode"] = if etag.is_some() { "updateIfMatchETag" } else { "create" }.into();

@@ -119,6 +119,18 @@ fn key_or(key: &str, default: &str) -> String {
     if key.is_empty() { default } else { key }.to_owned()
 }
 
+/// The request that keeps these credentials.
+impl From<Authentication> for AuthenticationRequest {
+    fn from(authentication: Authentication) -> Self {
+        match authentication {
+            Authentication::Sas(keys) => Self::Sas(keys),
+            Authentication::SelfSigned(thumbprints) => Self::SelfSigned(thumbprints),
+            Authentication::CertificateAuthority => Self::CertificateAuthority,
+            Authentication::None => Self::None,
+        }
+    }
+}
+
 impl Default for AuthenticationRequest {
     fn default() -> Self {
         Self::Sas(SymmetricKeys::default())
@@ -192,14 +204,7 @@ impl DeviceRequest {
             id: device.id,
             status: device.status,
             status_reason: device.status_reason,
-            authentication: match device.authentication {
-                Authentication::Sas(keys) => AuthenticationRequest::Sas(keys),
-                Authentication::SelfSigned(thumbprints) => {
-                    AuthenticationRequest::SelfSigned(thumbprints)
-                }
-                Authentication::CertificateAuthority => AuthenticationRequest::CertificateAuthority,
-                Authentication::None => AuthenticationRequest::None,
-            },
+            authentication: device.authentication.into(),
             iot_edge: device.iot_edge,
             device_scope: device.device_scope,
             parent_scopes: device.parent_scopes,

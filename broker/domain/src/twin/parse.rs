@@ -69,6 +69,13 @@ fn normalize_section_names(twin: &mut Object) {
     }
 }
 
+/// Reads `properties.desired.$version` of a twin from another hub. Ignores a number that JSON clients cannot represent.
+pub(crate) fn read_desired_version(twin: &Object) -> Option<u64> {
+    const VERSION_MAX: u64 = 1 << 52;
+    let desired = ValueFields::new(twin).child("properties").ok()?.child("desired").ok()?;
+    desired.value("$version")?.as_u64().filter(|version| *version <= VERSION_MAX)
+}
+
 /// Takes `properties.reported` out of an object.
 pub(crate) fn take_reported(twin: &mut Object) -> Result<Option<Object>, HubError> {
     take_properties(twin, "reported", "properties.reported")

@@ -343,5 +343,6 @@ fn reset_twin(mut update: TwinUpdate, has_twin: bool) -> Option<TwinImport> {
         update,
         precondition: IfMatch::Any,
         reported,
+        desired_version: None,
     })
 }

@@ -83,7 +83,8 @@ impl Registry<'_> {
                     desired: Some(SectionChange::Replace(twin.desired.values)),
                 };
                 let reported = Some(twin.reported.values);
-                Ok(TwinImport { update, precondition: IfMatch::Any, reported })
+                let desired_version = Some(twin.desired.version);
+                Ok(TwinImport { update, precondition: IfMatch::Any, reported, desired_version })
             }
             Self::Linked(link) => {
                 let body = link.get("twins", device).await?;

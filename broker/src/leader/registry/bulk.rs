@@ -14,6 +14,7 @@ use ironhub_domain::registry::{
     AuthenticationRequest, DeviceRequest, IfMatch, ImportItem, ItemFault, ModuleRequest, PutDevice,
     PutMode, PutModule, RegenerateRequest, RegistryOperation, RotatedKeys, TwinImport,
 };
+use ironhub_domain::version::ClusterVersion;
 
 use super::IdentityRegistry;
 use crate::clock;
@@ -116,7 +117,8 @@ impl IdentityRegistry<'_> {
         }
     }
 
-    fn with_twin(self, identity: IdentityPut, twin: TwinImport) -> Box<PutWithTwin> {
+    fn with_twin(self, identity: IdentityPut, mut twin: TwinImport) -> Box<PutWithTwin> {
+        twin.desired_version.take_if(|_| self.leader.cluster_version() < ClusterVersion::V0_3);
         let limits = self.leader.facts().settings.load().twin_limits();
         Box::new(PutWithTwin { identity, twin, limits })
     }

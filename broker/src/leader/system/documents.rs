@@ -204,9 +204,21 @@ mod tests {
             check_round_trip(&job);
             for event in [
                 TransferEvent::Begin,
-                TransferEvent::Progress { done: 5, configurations_done: 3, failed: 2, percent: 40 },
+                TransferEvent::Progress {
+                    done: 5,
+                    configurations_done: 3,
+                    failed: 2,
+                    percent: 40,
+                    counts: None,
+                },
                 TransferEvent::Restart,
-                TransferEvent::Progress { done: 1, configurations_done: 0, failed: 1, percent: 1 },
+                TransferEvent::Progress {
+                    done: 1,
+                    configurations_done: 0,
+                    failed: 1,
+                    percent: 1,
+                    counts: None,
+                },
                 TransferEvent::Fail { reason: "r".repeat(2000) },
             ] {
                 job = job.after(event, UnixMs(9)).unwrap();

@@ -5,6 +5,9 @@ use ironhub_api::requests::configurations::{GetConfiguration, ListConfigurations
 use ironhub_api::requests::tasks::ImportConfiguration;
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::{ConfigurationFault, ConfigurationItem};
+use ironhub_domain::json::TextFields;
+use ironhub_domain::registry::IfMatch;
+use ironhub_domain::registry::import::{LineEffect, MergeCounts, MergeOptions};
 
 use super::group_reader::Numbered;
 use super::{Stop, Work, blob_name, is_temporary, of_blob};
@@ -29,23 +32,56 @@ pub(super) async fn export(
     Ok((writer, all.len() as u64))
 }
 
-/// Imports a group of lines in order. Returns the lines for the error log.
+/// Imports a group of lines in order. Returns the lines for the error log. Only a merge adds to `counts`.
 pub(super) async fn carry_out(
     work: &Work,
+    options: Option<MergeOptions>,
     group: Vec<Numbered>,
     may_be_done: bool,
+    counts: &mut MergeCounts,
 ) -> Result<Vec<String>, Stop> {
     let mut faults = Vec::new();
     for (number, line) in group {
-        let fault = match ConfigurationItem::parse(line.as_bytes()) {
-            Err(fault) => Some(fault),
-            Ok(item) => carry_out_one(work, &item, may_be_done)
-                .await?
-                .map(|error| ConfigurationFault { id: item.request.id.as_str().to_owned(), error }),
+        let mut item = match ConfigurationItem::parse(line.as_bytes()) {
+            Ok(item) => item,
+            Err(fault) => {
+                faults.push(fault.log_line(number));
+                continue;
+            }
         };
-        faults.extend(fault.map(|fault| fault.log_line(number)));
+        let effect = match options {
+            Some(options) => Some(plan_merge(work, options, &line, &mut item).await?),
+            None => None,
+        };
+        let is_executed =
+            effect != Some(LineEffect::Skipped) && !options.is_some_and(|merge| merge.dry_run);
+        if is_executed && let Some(error) = carry_out_one(work, &item, may_be_done).await? {
+            let id = item.request.id.as_str().to_owned();
+            faults.push(ConfigurationFault { id, error }.log_line(number));
+        } else if let Some(effect) = effect {
+            counts.add(effect);
+        }
     }
     Ok(faults)
+}
+
+/// Without `importMode`, the ETag in a line decides nothing: it is a counter, so those of two hubs are often equal.
+async fn plan_merge(
+    work: &Work,
+    options: MergeOptions,
+    line: &str,
+    item: &mut ConfigurationItem,
+) -> Result<LineEffect, Stop> {
+    let has_mode = TextFields::parse(line.as_bytes())?.has("importMode");
+    if !has_mode {
+        item.precondition = if options.replace { IfMatch::Any } else { IfMatch::Tags(Vec::new()) };
+    }
+    match work.router.call(GetConfiguration { id: item.request.id.clone() }).await {
+        Ok(_) if has_mode || options.replace => Ok(LineEffect::Updated),
+        Ok(_) => Ok(LineEffect::Skipped),
+        Err(HubError::ConfigurationNotFound(_)) => Ok(LineEffect::Created),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Imports one configuration. Like with devices, temporary errors are retried until the job is cancelled.

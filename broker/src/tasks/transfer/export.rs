@@ -58,8 +58,13 @@ pub(super) async fn run(
             if reported.elapsed() >= PROGRESS_INTERVAL {
                 reported = Instant::now();
                 let percent = percent(devices_done, devices);
-                let event =
-                    TransferEvent::Progress { done, configurations_done: 0, failed: 0, percent };
+                let event = TransferEvent::Progress {
+                    done,
+                    configurations_done: 0,
+                    failed: 0,
+                    percent,
+                    counts: None,
+                };
                 work.advance(job.id.as_str(), event).await?;
             }
         }
@@ -74,7 +79,13 @@ pub(super) async fn run(
         configurations_done = count;
     }
     writer.finish(clock::now()).await.map_err(of_blob(blob))?;
-    let event = TransferEvent::Progress { done, configurations_done, failed: 0, percent: 100 };
+    let event = TransferEvent::Progress {
+        done,
+        configurations_done,
+        failed: 0,
+        percent: 100,
+        counts: None,
+    };
     work.advance(job.id.as_str(), event).await?;
     tracing::info!(job = %job.id, lines = done, configurations = configurations_done, "export completed");
     Ok(())

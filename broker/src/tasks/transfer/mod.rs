@@ -3,13 +3,14 @@
 //!
 //! Each job is a document of the hub (`leader/jobs/transfers.rs`), so it continues after a restart. An export starts again
 //! from the beginning, because its blob becomes visible only when it is complete. An import continues after the lines
-//! that its document lists as done. See also `import.rs`, `error_log.rs` and `export.rs`.
+//! that its document lists as done. See also `import.rs`, `merge.rs`, `error_log.rs` and `export.rs`.
 
 mod configurations;
 mod error_log;
 mod export;
 mod group_reader;
 mod import;
+mod merge;
 mod parents;
 
 use std::path::PathBuf;

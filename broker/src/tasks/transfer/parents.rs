@@ -1,6 +1,8 @@
 //! Checks the parents of imported devices. A child can precede its parent in the blob, so this happens after the last
 //! line.
 
+use std::collections::BTreeSet;
+
 use ironhub_api::requests::tasks::{IsOrphaned, RemoveParent};
 use ironhub_domain::HubError;
 use ironhub_domain::job::transfer::{TransferEvent, TransferJob};
@@ -12,18 +14,21 @@ use super::{Stop, Work, is_temporary};
 use crate::blob::SasContainer;
 
 /// Reads all lines again and removes missing parents from their devices. Each one is an error in the log, but the
-/// device remains. `done` is the number of imported lines.
+/// device remains. `done` is the number of imported lines. `orphans` has the lines since the last restart whose parent was missing.
 pub(super) async fn check(
     work: &Work,
     job: &TransferJob,
     (input, blob): (&SasContainer, &str),
-    done: u64,
+    (done, orphans): (u64, &BTreeSet<u64>),
     log: &mut ErrorLog,
 ) -> Result<(), Stop> {
     let mut lines = GroupReader::open(input, blob).await?;
     while let Some(group) = lines.group().await? {
         let mut faults = Vec::new();
         for (number, line) in group {
+            if number > job.done && !orphans.contains(&number) {
+                continue;
+            }
             let Ok(item) = ImportItem::parse(line.as_bytes()) else { continue };
             if let Some(error) = remove_missing(work, &item).await? {
                 faults.push(ItemFault::of(&item, error).log_line(number));
@@ -39,6 +44,7 @@ pub(super) async fn check(
             failed: log.lines(),
             // The percentage does not change.
             percent: 0,
+            counts: None,
         };
         work.advance(job.id.as_str(), event).await?;
     }

@@ -8,6 +8,7 @@ use crate::job::status::JobStatus;
 use crate::job::transfer::request::{TransferDirection, TransferRequest};
 use crate::job::view::TransferView;
 use crate::limits::{JOB_HISTORY_MS, JOB_REASON_CHARS_MAX, TRANSFERS_MAX};
+use crate::registry::import::MergeCounts;
 use crate::time::UnixMs;
 
 /// An import or export job.
@@ -34,6 +35,8 @@ pub struct TransferJob {
     /// The progress in percent.
     pub progress: u8,
     pub failure_reason: Option<String>,
+    /// For a merge: the effects of the processed lines. Since version 0.3.
+    pub counts: Option<MergeCounts>,
 }
 
 /// An event that changes the state of an import or export.
@@ -50,6 +53,8 @@ pub enum TransferEvent {
         failed: u64,
         /// The progress in percent, 0 to 100.
         percent: u8,
+        /// See [`TransferJob::counts`]. `None` keeps them.
+        counts: Option<MergeCounts>,
     },
     /// The error log was lost, so an import starts again from its first line.
     Restart,
@@ -64,6 +69,7 @@ pub enum TransferEvent {
 impl TransferJob {
     pub fn new(id: JobId, request: TransferRequest, now: UnixMs) -> Self {
         Self {
+            counts: request.merge.map(|_| MergeCounts::default()),
             id,
             request,
             created: now,
@@ -94,13 +100,15 @@ impl TransferJob {
             }
             TransferEvent::Progress { done, configurations_done, .. }
                 if (done, configurations_done) < (self.done, self.configurations_done) => {}
-            TransferEvent::Progress { done, configurations_done, failed, percent } => {
+            TransferEvent::Progress { done, configurations_done, failed, percent, counts } => {
                 (self.done, self.configurations_done) = (done, configurations_done);
                 self.failed = failed;
+                self.counts = counts.or(self.counts);
                 self.progress = self.progress.max(percent.min(100));
             }
             TransferEvent::Restart => {
                 (self.done, self.configurations_done, self.failed) = (0, 0, 0);
+                self.counts = self.counts.map(|_| MergeCounts::default());
                 self.restarted = true;
             }
             TransferEvent::Complete => {
@@ -134,6 +142,7 @@ impl TransferJob {
             progress: self.progress,
             processed_count: self.done + self.configurations_done,
             failed_count: self.failed,
+            counts: self.counts,
             start_time_utc: self.started.unwrap_or(self.created),
             end_time_utc: self.end,
             failure_reason: self.failure_reason.clone(),

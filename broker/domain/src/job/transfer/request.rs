@@ -7,6 +7,7 @@ use crate::job::status::JobType;
 use crate::job::transfer::{CONFIGURATIONS_BLOB, DEVICES_BLOB};
 use crate::json::{Fields, TextFields};
 use crate::limits::{BLOB_NAME_CHARS_MAX, CONTAINER_URI_BYTES_MAX};
+use crate::registry::import::MergeOptions;
 
 /// The largest body: two URIs, two names, and the other members.
 const BODY_BYTES_MAX: usize = 2 * CONTAINER_URI_BYTES_MAX + 2 * 6 * BLOB_NAME_CHARS_MAX + 8192;
@@ -92,11 +93,15 @@ pub struct TransferRequest {
     pub direction: TransferDirection,
     /// `configurationsBlobName`, if the request includes configurations (`includeConfigurations`).
     pub configurations: Option<String>,
+    /// Set for the type `merge`, an import with [rules](crate::registry::import::merge) that Azure IoT Hub does not have.
+    pub merge: Option<MergeOptions>,
 }
 
 impl TransferRequest {
     /// The members whose default would hide a misspelled name.
-    const OPTIONS: [&str; 5] = [
+    const OPTIONS: [&str; 7] = [
+        "replace",
+        "dryRun",
         "inputBlobName",
         "outputBlobName",
         "excludeKeysInExport",
@@ -124,7 +129,16 @@ impl TransferRequest {
             Some(_) => return refuse("storageAuthenticationType must be keyBased"),
         }
         let kind = body.require("type", Fields::nonempty_text)?;
-        let direction = match JobType::parse(&kind) {
+        // It is a type and not an option, because an older hub would ignore an option and overwrite devices.
+        let merge = MergeOptions {
+            replace: body.flag("replace")?.unwrap_or(false),
+            dry_run: body.flag("dryRun")?.unwrap_or(false),
+        };
+        let merge = match kind.eq_ignore_ascii_case("merge") {
+            false if merge.dry_run => return refuse("dryRun requires the type merge"),
+            is_merge => is_merge.then_some(merge),
+        };
+        let direction = match merge.map(|_| JobType::Import).or(JobType::parse(&kind)) {
             Some(JobType::Export) => TransferDirection::Export {
                 output: read_container(&body, "outputBlobContainerUri")?,
                 blob: read_blob(&body, "outputBlobName", DEVICES_BLOB)?,
@@ -136,7 +150,7 @@ impl TransferRequest {
                 output: read_container(&body, "outputBlobContainerUri")?,
             },
             Some(_) | None => {
-                return refuse("type must be export or import");
+                return refuse("type must be export, import or merge");
             }
         };
         let configurations = if body.flag("includeConfigurations")?.unwrap_or(false) {
@@ -149,7 +163,7 @@ impl TransferRequest {
         if configurations.as_ref() == Some(devices) {
             return refuse("configurationsBlobName must differ from the blob name of the devices");
         }
-        Ok(Self { direction, configurations })
+        Ok(Self { direction, configurations, merge })
     }
 }
 

@@ -58,7 +58,7 @@ fn invalid_requests_are_refused() {
         (String::new(), "must be valid JSON"),
         ("{}".into(), "type is required"),
         ("[]".into(), "must be a JSON object"),
-        (r#"{"type":"scheduleUpdateTwin"}"#.into(), "must be export or import"),
+        (r#"{"type":"scheduleUpdateTwin"}"#.into(), "must be export, import or merge"),
         (r#"{"type":"export"}"#.into(), "outputBlobContainerUri is required"),
         (r#"{"type":"export","outputBlobContainerUri":""}"#.into(), "is required"),
         (r#"{"type":"export","outputBlobContainerUri":7}"#.into(), "must be a string"),
@@ -94,6 +94,7 @@ fn events_change_the_state_of_a_transfer() {
         configurations_done: done / 2,
         failed: 1,
         percent,
+        counts: None,
     };
     let mut import = job("i", IMPORT);
     for (now, event, status, done, percent) in [

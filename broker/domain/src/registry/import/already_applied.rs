@@ -59,7 +59,8 @@ impl TwinImport {
         let Some(twin) = found else { return false };
         let change = Self { precondition: IfMatch::Any, ..self.clone() };
         change.update(twin.clone(), limits, now).is_ok_and(|change| {
-            change.twin.tags == twin.tags
+            self.desired_version <= Some(twin.desired.version)
+                && change.twin.tags == twin.tags
                 && change.twin.desired.values == twin.desired.values
                 && change.twin.reported.values == twin.reported.values
         })

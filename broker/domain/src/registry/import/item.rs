@@ -6,7 +6,7 @@ use crate::ids::{DeviceId, IdentityId, ModuleId};
 use crate::json::ValueFields;
 use crate::limits::IMPORT_LINE_BYTES_MAX;
 use crate::registry::{AuthenticationRequest, DeviceRequest, IfMatch, ModuleRequest, PutMode};
-use crate::twin::parse::{read, take_reported};
+use crate::twin::parse::{read, read_desired_version, take_reported};
 use crate::twin::{Object, SectionChange, TwinUpdate};
 
 /// The members that decide what an item overwrites or deletes. Twins have a `modelId`, which is no misspelled `moduleId`.
@@ -124,10 +124,11 @@ fn read_twin(
     change: fn(Object) -> SectionChange,
     precondition: IfMatch,
 ) -> Result<Option<TwinImport>, HubError> {
+    let desired_version = read_desired_version(object);
     let update = TwinUpdate::take(object, change)?;
     let reported = take_reported(object)?;
     let has_any = reported.is_some() || update != TwinUpdate::default();
-    Ok(has_any.then_some(TwinImport { update, precondition, reported }))
+    Ok(has_any.then_some(TwinImport { update, precondition, reported, desired_version }))
 }
 
 /// Ignores `reported`, because services cannot change reported properties.
@@ -136,11 +137,12 @@ fn update_twin(
     identity: IdentityId,
     precondition: IfMatch,
 ) -> Result<RegistryOperation, HubError> {
+    let desired_version = read_desired_version(object);
     let update = TwinUpdate::take(object, SectionChange::Patch)?;
     if update == TwinUpdate::default() {
         return refuse("tags or properties.desired is required");
     }
-    let twin = TwinImport { update, precondition, reported: None };
+    let twin = TwinImport { update, precondition, reported: None, desired_version };
     Ok(RegistryOperation::UpdateTwin { identity, twin })
 }
 

@@ -8,6 +8,7 @@ pub mod already_applied;
 pub mod fault;
 pub mod item;
 pub mod line;
+pub mod merge;
 pub mod mode;
 pub mod operation;
 #[cfg(test)]
@@ -17,5 +18,6 @@ pub use already_applied::ExistingIdentity;
 pub use fault::ItemFault;
 pub use item::ImportItem;
 pub use line::{device_line, module_line};
+pub use merge::{LineEffect, MergeCounts, MergeLine, MergeOptions, StoredIdentity};
 pub use mode::ImportMode;
 pub use operation::{RegistryOperation, TwinImport};

@@ -18,6 +18,9 @@ pub struct TwinImport {
     pub precondition: IfMatch,
     /// The new reported properties, so that a device keeps them when it moves to another hub.
     pub reported: Option<Object>,
+    /// The lowest `$version` of the desired properties after the change: that of the other hub. Firmware that stores the
+    /// version ignores changes with a lower one. Since version 0.3.
+    pub desired_version: Option<u64>,
 }
 
 impl TwinImport {
@@ -29,11 +32,15 @@ impl TwinImport {
     /// Updates an existing twin. Also fails if the ETag does not match.
     pub fn update(
         self,
-        twin: Twin,
+        mut twin: Twin,
         limits: &TwinLimits,
         now: UnixMs,
     ) -> Result<TwinChange, HubError> {
-        let Self { update, precondition, reported } = self;
+        let Self { update, precondition, reported, desired_version } = self;
+        if let Some(version) = desired_version.filter(|_| update.desired.is_some()) {
+            // The update adds one.
+            twin.desired.version = twin.desired.version.max(version.saturating_sub(1));
+        }
         let change = twin.update(update, &precondition, limits, now)?;
         match reported {
             None => Ok(change),

@@ -202,7 +202,9 @@ pub(super) fn schemas() -> Map<String, Value> {
                 "type": "object",
                 "required": ["type", "outputBlobContainerUri"],
                 "properties": {
-                    "type": {"type": "string", "enum": ["export", "import"]},
+                    "type": {"type": "string", "enum": ["export", "import", "merge"]},
+                    "replace": {"type": "boolean"},
+                    "dryRun": {"type": "boolean"},
                     "inputBlobContainerUri": text(),
                     "outputBlobContainerUri": text(),
                     "inputBlobName": text(),

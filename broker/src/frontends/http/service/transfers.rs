@@ -4,6 +4,7 @@
 use ironhub_api::requests::jobs::{CancelTransfer, CreateTransfer, GetTransfer, ListTransfers};
 use ironhub_domain::HubError;
 use ironhub_domain::job::transfer::{TransferDirection, TransferJob, TransferRequest};
+use ironhub_domain::version::ClusterVersion;
 use serde_json::Value;
 
 use super::request::{json_reply, no_content};
@@ -42,7 +43,11 @@ async fn create(call: Call<'_>) -> Result<Reply, HttpError> {
     let text = body::read(call.body, JSON_BODY_BYTES_MAX).await?;
     let request = TransferRequest::parse(&text)?;
     check_containers(&request, call.context)?;
+    if request.merge.is_some() {
+        call.context.router.cluster_version().require(ClusterVersion::V0_3, "this import")?;
+    }
     let action = match request.direction {
+        _ if request.merge.is_some_and(|merge| merge.dry_run) => "a dry run of an import",
         TransferDirection::Import { .. } => "an import of devices",
         TransferDirection::Export { without_keys: true, .. } => "an export of all devices",
         TransferDirection::Export { .. } => "an export of all devices with their keys",

@@ -97,6 +97,7 @@ fn exported_device_can_be_imported() {
             },
             precondition: IfMatch::Any,
             reported: Some(twin().reported.values),
+            desired_version: Some(twin().desired.version),
         };
         assert_eq!(moved, Some(expected));
     }

@@ -3,6 +3,7 @@
 mod already_applied;
 mod bulk;
 mod lines;
+mod merge;
 mod operations;
 mod regenerate;
 
