@@ -253,7 +253,12 @@ fn merge(mut configuration: Value, options: &ConfigurationOptions) -> Result<Val
         let values = read_object(file)
             .map_err(|error| CommandError::Usage(format!("--file {}: {error}", file.display())))?;
         for (name, value) in values {
-            configuration[name] = value;
+            // The tools of IoT Edge write a manifest without the member `content` around it.
+            if name == "modulesContent" {
+                configuration["content"] = json!({ name: value });
+            } else {
+                configuration[name] = value;
+            }
         }
     }
     // The id comes from the command line.

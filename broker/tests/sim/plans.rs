@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use ironhub_domain::configuration::{
-    Configuration, ConfigurationId, ConfigurationRequest, ConfigurationUpdate, put, resolve,
+    Configuration, ConfigurationId, ConfigurationRequest, ConfigurationUpdate, Contenders, put,
+    resolve,
 };
 use ironhub_domain::ids::{DeviceId, IdentityId};
 use ironhub_domain::query::{Datum, Row, Step, Target, walk_members};
@@ -98,8 +99,7 @@ impl Plans {
         };
         let prepared: Vec<_> =
             self.0.values().filter(is_met).map(|plan| plan.made.prepare()).collect();
-        let contenders: Vec<_> =
-            prepared.iter().filter_map(|prepared| prepared.for_identity(&identity)).collect();
+        let contenders = Contenders::new(&Vec::from_iter(&prepared), &identity, false);
         resolve(&contenders, &twin.assigned, &twin.desired.values)
     }
 

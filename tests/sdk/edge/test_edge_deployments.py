@@ -3,6 +3,7 @@
 import asyncio
 import json
 
+from commands import ironhub
 from edge import Gateway, new_keys
 from raw_mqtt import MqttDevice
 from waiting import until
@@ -106,6 +107,44 @@ async def test_gateway_keeps_its_modules_until_the_next_deployment(hub):
     await deploy("edge-next", 1, base(one="3"))
     await agent.runs(one="3")
     await delete("edge-next")
+    await agent.client.disconnect()
+
+
+async def test_deployment_counts_only_gateways_on_which_it_is_in_effect(hub, tmp_path):
+    gateway = Gateway(hub, "counted-gateway")
+    agent = Agent(gateway)
+    await agent.start()
+    sensor = hub.device("counted-sensor").add_module("one")
+    privileged = layer(one="2")
+    privileged["modulesContent"]["$edgeAgent"]["properties.desired.modules.one"]["env"] = {"SECRET": {"value": "a"}}
+    lost = base(one="0")
+    lost["modulesContent"]["one"] = {"properties.desired": {"simulate": True}}
+    contents = {"lost": lost, "below": layer(two="1"), "base": base(one="1"), "low": privileged, "high": layer(one="3")}
+    for priority, (name, content) in enumerate(contents.items()):
+        (tmp_path / name).write_text(json.dumps(content))
+        options = [
+            "--where",
+            "STARTSWITH(deviceId, 'counted-')",
+            "--priority",
+            str(priority),
+            "--file",
+            tmp_path / name,
+        ]
+        await asyncio.to_thread(ironhub, hub, "rollout", "create", name, *options)
+    await agent.runs(one="3")
+    assert agent.desired["modules"] == modules({"one": "3"})
+    assert "simulate" not in hub.registry.twin(sensor)["properties"]["desired"]
+
+    version = (await agent.client.get())["desired"]["$version"]
+    await agent.client.patch({"lastDesiredVersion": version, "lastDesiredStatus": {"code": 400}})
+
+    def counts():
+        names = ("targetedCount", "appliedCount", "reportedSuccessfulCount", "reportedFailedCount")
+        found = [hub.registry.request("GET", f"/configurations/{name}").json["systemMetrics"] for name in contents]
+        return [[metrics["results"].get(name) for name in names] for metrics in found]
+
+    idle, failed = [1, 0, 0, 0], [1, 1, 0, 1]
+    await asyncio.to_thread(until, lambda: counts() == [idle, idle, failed, idle, failed], counts)
     await agent.client.disconnect()
 
 

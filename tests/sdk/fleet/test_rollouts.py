@@ -116,3 +116,61 @@ def test_plug_and_play_acknowledgements_need_no_conditions(hub, fleet):
         meters.report([device], ac=code, value={"version": 2, "url": "https://example.test/2"})
     meters.until("halted", 2, 3, done=1, pending=1, failed=1)
     assert "halted" in [rollout["state"] for rollout in ironhub_json(hub, "rollout", "list")]
+
+
+def test_a_stage_gets_no_more_than_its_share_when_the_targets_grow(hub):
+    lines = [{"id": f"grow-{n}", "tags": {"grow": 1, **({"pilot": 1, "late": 1} if n < 2 else {})}} for n in range(200)]
+    ironhub(hub, "import", "-", text="\n".join(map(json.dumps, lines)))
+    names = {f"{tag}{n}": tag for tag in ("pilot", "late") for n in range(3)}
+    for name, tag in names.items():
+        options = ["--where", f"tags.{tag} = 1", "--desired", json.dumps({name: 2}), "--stages", "1,100"]
+        ironhub(hub, "rollout", "create", name, *options)
+
+    def settles(**devices):
+        def read():
+            found = [get(hub, f"/rollouts/{name}")["devices"] or {} for name in names]
+            return [{state: count for state, count in counts.items() if count} for counts in found]
+
+        until(lambda: read() == [devices] * len(names), read)
+
+    settles(pending=1, waiting=1)
+    for name in list(names)[:3]:
+        ironhub(hub, "rollout", "update", name, "--where", "tags.grow = 1")
+    lines = [{"id": line["id"], "importMode": "updateTwin", "tags": {"late": 1}} for line in lines]
+    ironhub(hub, "import", "-", text="\n".join(map(json.dumps, lines)))
+    settles(pending=2, waiting=198)
+    for name in names:
+        ironhub(hub, "rollout", "delete", name)
+
+
+def test_a_large_stage_has_its_exact_size(hub):
+    lines = [json.dumps({"id": f"large-{n}", "tags": {"large": 1}}) for n in range(2400)]
+    ironhub(hub, "import", "-", text="\n".join(lines))
+    ironhub(
+        hub, "rollout", "create", "large", "--where", "tags.large = 1", "--desired", '{"a":1}', "--stages", "50,100"
+    )
+    read = lambda: get(hub, "/rollouts/large")["devices"] or {}  # noqa: E731
+    until(lambda: (read().get("pending"), read().get("waiting")) == (1200, 1200), read, 120)
+    ironhub(hub, "rollout", "pause", "large")
+
+
+def test_rollbacks_in_the_order_of_creation_restore_the_first_values(hub, fleet):
+    fans = fleet("fans", 1)
+    fans.roll_out()
+    fans.until("running", 1, 1, pending=1)
+    ironhub(hub, "rollout", "create", "fans-3", "--where", "tags.fleet = 'fans'", "--desired", '{"fw":{"version":3}}')
+    firmware = lambda: hub.registry.twin(fans.devices["fans-0"])["properties"]["desired"]["fw"]  # noqa: E731
+    until(lambda: firmware()["version"] == 3, firmware)
+    fans.command("rollback")
+    fans.command("delete")
+    ironhub(hub, "rollout", "rollback", "fans-3")
+    until(lambda: firmware() == {"version": 1}, firmware)
+
+
+def test_a_condition_that_the_hub_cannot_follow_is_refused(hub):
+    body = {
+        "targetCondition": "cloudToDeviceMessageCount > 0",
+        "content": {"deviceContent": {"properties.desired.a": 1}},
+    }
+    answer = hub.registry.request("PUT", "/configurations/queued", body)
+    assert answer.status == 400 and "must not use cloudToDeviceMessageCount" in str(answer.json)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ironhub_domain::auth::CredentialMark;
 use ironhub_domain::blob::{BlobCommand, BlobOutcome, BlobRefusal};
+use ironhub_domain::configuration::Configuration;
 use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::job::Job;
 use ironhub_domain::method::{MethodAnswer, MethodCall};
@@ -56,6 +57,18 @@ request! {
     /// Updates the twins of a partition that the configuration with this id targets, or was applied to.
     154 RollOut { 1 partition: PartitionId, 2 configuration: String } -> (),
         Repeatable at |request| Place::Partition(request.partition);
+
+    /// Gives the values of a rollout to waiting targets in a partition, unless it has changed. Returns their number. Since version 0.3.
+    460 AdmitToRollout {
+        /// A device partition.
+        1 partition: PartitionId,
+        /// The rollout as it was counted.
+        2 rollout: Configuration,
+        /// Only targets below this position.
+        3 threshold: u64,
+        /// The maximum number of targets.
+        4 max: u64,
+    } -> u64, Change at |request| Place::Partition(request.partition);
 
     /// Adds or updates rows of a job. Returns the last row if more follow.
     148 ChangeJobRows { 1 partition: PartitionId, 2 command: JobCommand } -> Option<IdentityId>,

@@ -30,7 +30,7 @@ message!(ConfigurationRequest {
     1 id, 2 schema_version, 3 labels, 4 content, 5 target_condition, 6 priority, 7 metrics, 8 plan
 });
 message!(ConfigurationItem { 1 request, 2 precondition, 3 progress });
-message!(MetricResults { 1 targeted, 2 applied, 3 custom });
+message!(MetricResults { 1 targeted, 2 applied, 3 custom, 4 reported });
 message!(DirectContent { 1 device, 2 modules });
 
 // The JSON of the REST API, with secrets.

@@ -8,6 +8,7 @@ use ironhub_domain::configuration::{
     ConfigurationId, ConfigurationRequest, ConfigurationTarget, ConfigurationView, Content,
     TargetCondition, TargetSource,
 };
+use ironhub_domain::edge::EDGE_AGENT;
 use serde_json::{Map, Value};
 
 use super::{Effect, count, count_rows, join};
@@ -56,7 +57,12 @@ impl Rollout {
     }
 
     fn twins(&self) -> Twins {
-        Twins::parse(&self.condition, matches!(self.content, Some(Content::Module(_))))
+        let mut twins =
+            Twins::parse(&self.condition, matches!(self.content, Some(Content::Module(_))));
+        if self.content.as_ref().is_some_and(Content::is_for_gateways) {
+            twins.condition = format!("({}) AND capabilities.iotEdge = true", twins.condition);
+        }
+        twins
     }
 }
 
@@ -175,9 +181,12 @@ fn members(object: &Value) -> Map<String, Value> {
     object.as_object().cloned().unwrap_or_default()
 }
 
+/// A layer for IoT Edge can set the whole twin of a module, but not that of the agent.
 fn is_base_deployment(rollout: &Rollout) -> bool {
-    matches!(&rollout.content, Some(Content::Modules(modules))
-        if modules.values().any(|settings| settings.get(DESIRED).is_some()))
+    let Some(content @ Content::Modules(modules)) = &rollout.content else { return false };
+    modules.iter().any(|(id, settings)| {
+        settings.get(DESIRED).is_some() && (id == EDGE_AGENT || !content.is_for_gateways())
+    })
 }
 
 /// The properties that end with a configuration. Those of a base deployment do not.
@@ -189,15 +198,13 @@ fn list_properties(rollout: &Rollout) -> BTreeSet<String> {
                 add_leaves(path.strip_prefix(DESIRED).unwrap_or(path), value, &mut names);
             }
         }
-        Some(Content::Modules(modules)) => {
-            for (module, settings) in
-                modules.iter().filter(|(_, settings)| settings.get(DESIRED).is_none())
-            {
+        Some(Content::Modules(modules)) if !is_base_deployment(rollout) => {
+            for (module, settings) in modules {
                 names
                     .extend(members(settings).keys().map(|path| path.replacen(DESIRED, module, 1)));
             }
         }
-        None => {}
+        Some(Content::Modules(_)) | None => {}
     }
     names
 }

@@ -60,7 +60,7 @@ export function rollout(visit) {
       configuration.content.modulesContent &&
         h(
           "p.empty",
-          "The devices of an IoT Edge deployment stay pending here, because their modules report the result. Follow it with a metric.",
+          "The devices of an IoT Edge deployment stay pending here, because their modules report the result. Its metrics reportedSuccessfulCount and reportedFailedCount count them.",
         ),
       it.state === "halted" &&
         problemBox(

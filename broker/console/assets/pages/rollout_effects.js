@@ -36,9 +36,11 @@ export async function describeJob(text, signal) {
 /** @param {any} before null for a new rollout @param {any} after null if it is deleted, else with the same content @param {AbortSignal} signal */
 export async function describeRollout(before, after, signal) {
   const { content, plan } = before ?? after;
-  const [old, next] = [before, after].map((it) =>
-    readTarget(it?.targetCondition ?? "", Boolean(content.moduleContent)),
-  );
+  const [old, next] = [before, after].map((it) => {
+    const target = readTarget(it?.targetCondition ?? "", Boolean(content.moduleContent));
+    if (isForGateways(content)) target.condition = `(${target.condition}) AND capabilities.iotEdge = true`;
+    return target;
+  });
   const isApplied = `configurations.[[${before?.id}]].status = 'Applied'`;
   const [applied, staying, targeted] = await Promise.all([
     before ? countRows(isApplied, signal, old.source) : 0,
@@ -77,8 +79,16 @@ export async function describeRollout(before, after, signal) {
 }
 
 /** @param {any} content of a rollout */
+function isForGateways({ modulesContent }) {
+  return Boolean(modulesContent?.$edgeAgent || modulesContent?.$edgeHub);
+}
+
+/** @param {any} content of a rollout */
 export function isBaseDeployment(content) {
-  return Object.values(content.modulesContent ?? {}).some((settings) => DESIRED in settings);
+  const modules = content.modulesContent ?? {};
+  // A layer for IoT Edge can set the whole twin of a module, but not that of the agent.
+  if (isForGateways(content)) return DESIRED in (modules.$edgeAgent ?? {});
+  return Object.values(modules).some((settings) => DESIRED in settings);
 }
 
 /** The properties that end with a rollout. Those of a base deployment do not. @param {any} content */
@@ -87,7 +97,7 @@ function listProperties({ deviceContent, moduleContent, modulesContent }) {
     const members = value?.constructor === Object ? Object.entries(value) : [];
     return members.length ? members.flatMap(([member, it]) => leaves([`${name}.${member}`, it])) : [name];
   };
-  const layers = Object.entries(modulesContent ?? {}).filter(([, settings]) => !(DESIRED in settings));
+  const layers = isBaseDeployment({ modulesContent }) ? [] : Object.entries(modulesContent ?? {});
   return [
     ...Object.entries(deviceContent ?? moduleContent ?? {})
       .flatMap(leaves)

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::configuration::id::ConfigurationId;
 use crate::configuration::path::DesiredPath;
-use crate::configuration::resolve::ApplicableConfiguration;
+use crate::configuration::resolve::{ApplicableConfiguration, Role};
 use crate::configuration::target::{ConfigurationTarget, TargetSource};
 use crate::edge::{EDGE_AGENT, is_runtime_module};
 use crate::error::{HubError, invalid, refuse, truncate};
@@ -91,6 +91,11 @@ impl Content {
         }
     }
 
+    /// Whether it names `$edgeAgent` or `$edgeHub`, and is therefore only for IoT Edge gateways.
+    pub fn is_for_gateways(&self) -> bool {
+        matches!(self, Self::Modules(modules) if modules.keys().any(|id| is_runtime_module(id)))
+    }
+
     /// `deviceContent`, `moduleContent` or `modulesContent`.
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -160,6 +165,8 @@ pub struct Settings {
     /// module, only the one with the highest priority is used. Settings with single paths are added to it (layered
     /// deployments).
     pub is_base: bool,
+    /// The single paths as the content has them.
+    pub paths: Vec<DesiredPath>,
 }
 
 impl Settings {
@@ -174,6 +181,7 @@ impl Settings {
                 ))
             })?;
             if let Some(below) = below.strip_prefix('.').and_then(DesiredPath::parse) {
+                settings.paths.extend((!value.is_null()).then(|| below.clone()));
                 settings.add(below, value)?;
             } else if below.is_empty()
                 && let Value::Object(members) = value
@@ -213,6 +221,11 @@ impl Settings {
         }
     }
 
+    /// For a deployment: whether it replaces the value that a lower one has at this path.
+    pub(super) fn replaces(&self, path: &DesiredPath) -> bool {
+        self.is_base || self.paths.iter().any(|own| path == own || path.is_below(own))
+    }
+
     /// The merge patch that sets all values.
     pub fn patch(&self) -> Object {
         let mut patch = Object::new();
@@ -231,8 +244,9 @@ pub struct PreparedConfiguration {
     pub(super) restores: bool,
     /// Whether the rollout is paused or halted.
     pub(super) is_stopped: bool,
+    pub(super) is_rolled_back: bool,
     pub(super) own: Settings,
-    modules: BTreeMap<ModuleId, Settings>,
+    pub(super) modules: BTreeMap<ModuleId, Settings>,
 }
 
 impl PreparedConfiguration {
@@ -246,7 +260,18 @@ impl PreparedConfiguration {
         // The content was checked when the configuration was stored.
         let (own, modules) = content.settings().unwrap_or_default();
         let for_modules = matches!(content, Content::Module(_));
-        Self { id, priority, created, for_modules, restores, is_stopped: false, own, modules }
+        let (is_stopped, is_rolled_back) = (false, false);
+        Self {
+            id,
+            priority,
+            created,
+            for_modules,
+            restores,
+            is_stopped,
+            is_rolled_back,
+            own,
+            modules,
+        }
     }
 
     pub fn id(&self) -> &ConfigurationId {
@@ -256,7 +281,11 @@ impl PreparedConfiguration {
     /// The settings for a device or module whose device or itself meets the target condition. `None` if the
     /// configuration does not apply to it. A configuration with `modulesContent` applies to the device, too, without
     /// settings.
-    pub fn for_identity(&self, identity: &IdentityId) -> Option<ApplicableConfiguration<'_>> {
+    pub(super) fn for_identity(
+        &self,
+        identity: &IdentityId,
+        role: Role,
+    ) -> Option<ApplicableConfiguration<'_>> {
         static NOTHING: LazyLock<Settings> = LazyLock::new(Settings::default);
         let settings = match &identity.module {
             None if self.for_modules => None,
@@ -265,8 +294,6 @@ impl PreparedConfiguration {
             Some(_) if self.for_modules => Some(&self.own),
             Some(module) => self.modules.get(module),
         }?;
-        let module = identity.module.as_ref().map(ModuleId::as_str);
-        let is_runtime = module.is_some_and(is_runtime_module);
         Some(ApplicableConfiguration {
             id: &self.id,
             priority: self.priority,
@@ -274,8 +301,7 @@ impl PreparedConfiguration {
             settings,
             restores: self.restores,
             is_stopped: self.is_stopped,
-            is_deployment: settings.is_base && !self.modules.is_empty(),
-            needs_deployment: is_runtime && !settings.is_base && !self.modules.is_empty(),
+            role,
         })
     }
 

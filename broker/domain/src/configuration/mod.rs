@@ -6,6 +6,7 @@
 
 pub mod assigned;
 pub mod content;
+mod deployment;
 pub mod direct;
 pub mod id;
 pub mod import;
@@ -32,7 +33,7 @@ pub use metrics::MetricResults;
 pub use path::DesiredPath;
 pub use record::{Configuration, StoredConfiguration, delete, put};
 pub use request::ConfigurationRequest;
-pub use resolve::{ApplicableConfiguration, ConfigurationUpdate, resolve};
+pub use resolve::{ApplicableConfiguration, ConfigurationUpdate, Contenders, resolve};
 pub use target::{ConfigurationTarget, TargetCondition, TargetSource};
 pub use test_queries::TestQueries;
 pub use view::ConfigurationView;

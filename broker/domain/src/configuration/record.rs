@@ -64,12 +64,16 @@ impl Configuration {
     /// The twins to which the configuration applies.
     pub fn target(&self) -> ConfigurationTarget {
         // The condition was checked when the configuration was stored. If it were invalid, it would match nothing.
-        ConfigurationTarget::of(&self.target_condition, &self.content).unwrap_or(
+        let mut target = ConfigurationTarget::of(&self.target_condition, &self.content).unwrap_or(
             ConfigurationTarget {
                 source: TargetSource::Devices,
                 condition: TargetCondition::Nothing,
             },
-        )
+        );
+        if self.content.is_for_gateways() {
+            target.condition = target.condition.and("capabilities.iotEdge = true");
+        }
+        target
     }
 
     /// Parses the content for use on many twins.
@@ -82,6 +86,7 @@ impl Configuration {
             self.plan.is_some(),
         );
         prepared.is_stopped = self.progress().state.is_stopped();
+        prepared.is_rolled_back = self.progress().state == RolloutState::RolledBack;
         prepared
     }
 }

@@ -7,10 +7,9 @@
 //! If a configuration no longer sets a value, the value is removed, unless another configuration sets it. Objects that
 //! become empty are removed, too. All other desired properties stay unchanged.
 //!
-//! Base deployments of IoT Edge devices are different, because a gateway without modules disconnects all devices behind
-//! it (learn.microsoft.com, "Understand IoT Edge automatic deployments for single devices or at scale"): when one ends,
-//! its values stay until another base deployment applies, which then replaces all desired properties. Layered deployments
-//! change the runtime (`$edgeAgent` and `$edgeHub`) only while a base deployment applies.
+//! [Deployments](super::deployment) of IoT Edge differ in two ways. One replaces the whole value of a lower one at each of its paths,
+//! such as a module with its privileges. And because a gateway without modules disconnects all devices behind it, their values stay
+//! when the last base deployment ends. The next one then replaces all desired properties.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -35,14 +34,30 @@ pub struct ApplicableConfiguration<'a> {
     /// If priorities are equal, the latest one wins.
     pub created: UnixMs,
     pub settings: &'a Settings,
-    /// Whether this is a base deployment of an IoT Edge device.
-    pub is_deployment: bool,
-    /// Whether this is a layered deployment for the runtime of an IoT Edge device, which needs a base deployment.
-    pub needs_deployment: bool,
+    pub role: Role,
     /// Whether the twin gets its earlier values back when the configuration ends.
     pub restores: bool,
     /// Whether the rollout is paused or halted.
     pub is_stopped: bool,
+}
+
+/// The rules by which a configuration applies to a twin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It has `deviceContent` or `moduleContent`.
+    Configuration,
+    /// It has `modulesContent`, and is in effect on the device.
+    Deployment,
+    /// It is a deployment without effect on the gateway.
+    Inactive,
+}
+
+/// The configurations that target a twin. Their ids must be unique.
+#[derive(Clone, Debug, Default)]
+pub struct Contenders<'a> {
+    pub list: Vec<ApplicableConfiguration<'a>>,
+    /// Whether the device is a gateway with a base deployment, which need not have settings for this twin.
+    pub has_base: bool,
 }
 
 /// The change of a twin.
@@ -58,37 +73,44 @@ pub struct ConfigurationUpdate {
 type Winners<'a> = BTreeMap<&'a DesiredPath, (&'a ConfigurationId, &'a Value)>;
 
 /// Computes the change of a twin with these desired properties. `assigned` is the stored state of all configurations.
-/// Returns `None` if nothing has to be changed. The ids of the configurations must be unique.
+/// Returns `None` if nothing has to be changed.
 pub fn resolve(
-    contenders: &[ApplicableConfiguration<'_>],
+    contenders: &Contenders<'_>,
     assigned: &Assignments,
     desired: &Object,
 ) -> Option<ConfigurationUpdate> {
-    let mut ranked = contenders.to_vec();
+    let (has_base, contenders) = (contenders.has_base, &contenders.list);
+    let (inactive, mut ranked): (Vec<ApplicableConfiguration<'_>>, Vec<_>) =
+        contenders.iter().partition(|one| one.role == Role::Inactive);
     ranked.sort_by_key(|one| (Reverse((one.priority, one.created)), one.id));
     let base = ranked.iter().find(|one| one.settings.is_base).copied();
     ranked.retain(|one| !one.settings.is_base || base.is_some_and(|base| base.id == one.id));
-    let deployment = base.filter(|base| base.is_deployment).map(|base| base.id);
-    let lacks_deployment = deployment.is_none() && ranked.iter().any(|one| one.needs_deployment);
-    ranked.retain(|one| !one.needs_deployment || deployment.is_some());
+    let deployment = base.filter(|base| base.role == Role::Deployment).map(|base| base.id);
     let winners = find_winners(&ranked);
-    // The last deployment of a gateway has ended. Layers could have replaced some of its values, so they stay, too.
-    let has_ended = base.is_none()
-        && (lacks_deployment || assigned.0.values().any(|assignment| assignment.stays));
+    // The last base deployment has ended. Layers could have replaced some of its values, so they stay, too.
+    let has_ended = !has_base
+        && base.is_none()
+        && assigned.0.iter().any(|(id, assignment)| {
+            assignment.stays
+                || !assignment.owned.is_empty() && inactive.iter().any(|one| one.id == id)
+        });
     let trusted = find_trusted(contenders, assigned, desired);
     let mut wanted = Assignments::default();
     for contender in contenders {
         let owned = winners.iter().filter(|(_, (owner, _))| *owner == contender.id);
         let owned: Vec<_> = owned.map(|(path, _)| (*path).clone()).collect();
         let is_deployed = deployment == Some(contender.id);
-        let is_applied = if contender.is_deployment {
-            is_deployed
-        } else {
-            !owned.is_empty() || contender.settings.values.is_empty()
+        let is_applied = match contender.role {
+            Role::Inactive => false,
+            Role::Deployment if contender.settings.is_base => is_deployed,
+            Role::Deployment | Role::Configuration => {
+                !owned.is_empty() || contender.settings.values.is_empty()
+            }
         };
         let status =
             if is_applied { AssignmentStatus::Applied } else { AssignmentStatus::Targeted };
-        let stays = is_deployed || has_ended;
+        let stays =
+            is_deployed || has_base && contender.role == Role::Deployment && !owned.is_empty();
         let replaced = note_replaced(contender, &owned, assigned, &trusted);
         wanted.0.insert(contender.id.clone(), Assignment { status, owned, stays, replaced });
     }
@@ -108,10 +130,14 @@ pub fn resolve(
 /// The settings that win. The configuration with the highest priority comes first.
 fn find_winners<'a>(ranked: &[ApplicableConfiguration<'a>]) -> Winners<'a> {
     let mut winners = Winners::new();
-    for ApplicableConfiguration { id, settings, .. } in ranked {
+    for (index, ApplicableConfiguration { id, settings, role, .. }) in ranked.iter().enumerate() {
+        let higher =
+            ranked[..index].iter().filter(|other| [other.role, *role] == [Role::Deployment; 2]);
         for (path, value) in &settings.values {
             // The paths of one configuration do not overlap, so it never conflicts with itself.
-            if !has_conflict(path, &winners) {
+            if !has_conflict(path, &winners)
+                && !higher.clone().any(|other| other.settings.replaces(path))
+            {
                 winners.insert(path, (id, value));
             }
         }

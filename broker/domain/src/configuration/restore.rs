@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::resolve::ApplicableConfiguration;
-use super::{Assignments, DesiredPath};
+use super::{Assignments, DesiredPath, PreparedConfiguration};
 use crate::twin::Object;
 use crate::twin::merge::{difference, merge};
 
@@ -34,6 +34,52 @@ pub(super) fn find_trusted<'a>(
         }
     }
     trusted
+}
+
+impl Assignments {
+    /// Makes the successors of a rolled-back configuration remember the values from before it, so that their own rollback does not bring
+    /// it back. A deletion is different: a completed rollout is deleted once its successor has replaced it.
+    pub fn forget_rolled_back<'a>(
+        &mut self,
+        all: impl Iterator<Item = &'a PreparedConfiguration> + Clone,
+    ) {
+        for ended in all.clone().filter(|one| one.is_rolled_back) {
+            let Some(earlier) = self.0.get(&ended.id) else { continue };
+            let earlier = match ended.restores {
+                true => earlier.replaced.clone(),
+                false => ended.own.values.keys().map(|path| (path.clone(), Value::Null)).collect(),
+            };
+            for successor in all.clone().filter(|one| one.rank() < ended.rank()) {
+                let Some(assignment) = self.0.get_mut(&successor.id) else { continue };
+                for (path, value) in &earlier {
+                    substitute(&mut assignment.replaced, &ended.own.values, path, value);
+                }
+            }
+        }
+    }
+}
+
+/// Puts `earlier` at `path` in `replaced`, if that has one of the `bad` values there.
+fn substitute(
+    replaced: &mut BTreeMap<DesiredPath, Value>,
+    bad: &BTreeMap<DesiredPath, Value>,
+    path: &DesiredPath,
+    earlier: &Value,
+) {
+    let mut saved = Object::new();
+    replaced.iter().for_each(|(path, value)| path.set(&mut saved, value.clone()));
+    if !bad.iter().any(|(set, value)| set.overlaps(path) && set.get(&saved) == Some(value)) {
+        return;
+    }
+    if let Some((above, value)) = replaced.iter_mut().find(|(above, _)| path.is_below(above)) {
+        let mut patch = Object::new();
+        path.set(&mut patch, earlier.clone());
+        merge(&mut saved, patch);
+        *value = above.get(&saved).cloned().unwrap_or_default();
+    } else {
+        replaced.retain(|other, _| !other.overlaps(path));
+        replaced.insert(path.clone(), earlier.clone());
+    }
 }
 
 /// The new [`Assignment::replaced`](super::Assignment::replaced) of a configuration that now sets the paths `owned`.

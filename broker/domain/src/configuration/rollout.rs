@@ -1,7 +1,7 @@
 //! The stages of a rollout, which is a configuration as people see it (docs/features/rollouts.md).
 //!
-//! Each device has a fixed, random *position* in each rollout. A stage raises the threshold below which devices get the values, so the
-//! hub stores no list of devices, and a new device finds its stage by itself.
+//! Each device has a fixed, random *position* in each rollout. Before the last stage, the hub counts the targets and admits as many as the
+//! stage has [vacancies](RolloutPlan::count_vacancies), by their positions. Their twins record that, so the hub stores no list of devices.
 
 use serde::{Deserialize, Serialize};
 
@@ -81,7 +81,7 @@ impl RolloutPlan {
         needed.saturating_sub(settled)
     }
 
-    /// A threshold that was found for a few targets can be far too high when more appear. Twins that have the values keep them.
+    /// For a hub that works as version 0.2. A threshold that was found for a few targets can be far too high when more appear. Twins that have the values keep them.
     fn limit_threshold(&self, progress: &RolloutProgress, counts: &RolloutCounts) -> u64 {
         match self.stages.iter().take(progress.stage).next_back() {
             Some(&percent) if counts.reached() > share_of(counts.targeted(), percent) => {
@@ -91,18 +91,43 @@ impl RolloutPlan {
         }
     }
 
-    /// The next step of a running rollout.
-    pub fn decide(&self, progress: &RolloutProgress, counts: &RolloutCounts, now: UnixMs) -> Step {
-        let failures = counts.failed.saturating_sub(progress.accepted_failures);
-        if failures as f64 * 100.0 > counts.reached() as f64 * self.max_failed_percent {
-            return Step::Change(RolloutProgress {
+    /// The number of waiting targets that the hub must admit to the current stage, with its share. The last stage needs no admissions.
+    pub fn count_vacancies(
+        &self,
+        progress: &RolloutProgress,
+        counts: &RolloutCounts,
+    ) -> Option<(f64, u64)> {
+        let percent = *self.stages.iter().take(progress.stage).next_back()?;
+        let taken = counts.targeted() - counts.waiting;
+        let vacancies = share_of(counts.targeted(), percent).saturating_sub(taken);
+        (vacancies > 0 && progress.threshold < ALL_POSITIONS).then_some((percent, vacancies))
+    }
+
+    /// Returns the progress after a halt, if too many of the `reached` devices have failed.
+    pub fn check_failures(
+        &self,
+        progress: &RolloutProgress,
+        (failed, reached): (u64, u64),
+        now: UnixMs,
+    ) -> Option<RolloutProgress> {
+        let failures = failed.saturating_sub(progress.accepted_failures);
+        (failures as f64 * 100.0 > reached as f64 * self.max_failed_percent).then_some(
+            RolloutProgress {
                 state: RolloutState::Halted,
                 changed: now,
-                accepted_failures: counts.failed,
+                accepted_failures: failed,
                 passed: None,
                 skips_stage: false,
                 ..*progress
-            });
+            },
+        )
+    }
+
+    /// The next step of a running rollout.
+    pub fn decide(&self, progress: &RolloutProgress, counts: &RolloutCounts, now: UnixMs) -> Step {
+        if let Some(halted) = self.check_failures(progress, (counts.failed, counts.reached()), now)
+        {
+            return Step::Change(halted);
         }
         let next = self.stages.get(progress.stage);
         let has_passed = match progress.stage {
@@ -197,7 +222,7 @@ pub struct RolloutProgress {
     pub changed: UnixMs,
     /// The number of stages that have begun.
     pub stage: usize,
-    /// The stages so far include the positions below this one.
+    /// Targets below this position take the values without an admission. Since version 0.3, these are none, or all in the last stage.
     pub threshold: u64,
     /// The failures at the last halt. They do not halt the rollout again after somebody has resumed it.
     pub accepted_failures: u64,
@@ -218,6 +243,13 @@ impl RolloutProgress {
             accepted_failures: 0,
             passed: None,
             skips_stage: false,
+        }
+    }
+
+    /// Makes a stage that version 0.2 has begun depend on admissions. Twins that have the values keep them.
+    pub fn require_admissions(&mut self) {
+        if self.threshold < ALL_POSITIONS {
+            self.threshold = 0;
         }
     }
 

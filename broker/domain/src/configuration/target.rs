@@ -22,6 +22,17 @@ pub enum TargetCondition {
     Where(String),
 }
 
+impl TargetCondition {
+    /// The twins that also meet this expression.
+    pub(super) fn and(self, other: &str) -> Self {
+        match self {
+            Self::Nothing => Self::Nothing,
+            Self::All => Self::Where(other.to_owned()),
+            Self::Where(own) => Self::Where(format!("({own}) and {other}")),
+        }
+    }
+}
+
 /// A parsed target condition. The syntax of the expression is not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigurationTarget {

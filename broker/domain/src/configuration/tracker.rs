@@ -18,6 +18,9 @@ use crate::twin::{Metadata, Twin};
 const UNSTABLE_MEMBERS: [&str; 4] =
     ["connectionState", "connectionStateUpdatedTime", "trouble", "rollouts"];
 
+/// No target condition can use these members.
+const UNWATCHED_MEMBERS: [&str; 3] = ["cloudToDeviceMessageCount", "trouble", "rollouts"];
+
 /// The state of a target in a rollout: `rollouts.[[ID]].state` in queries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -76,6 +79,17 @@ impl Tracker {
         Ok(tracker)
     }
 
+    /// Refuses a target condition on a member whose changes cause no update of the twin.
+    pub fn check_target(&self) -> Result<(), HubError> {
+        let Target::Where(_, target) = &self.target else { return Ok(()) };
+        match UNWATCHED_MEMBERS.iter().find(|name| target.expression().reads(name)) {
+            Some(name) => refuse(format!(
+                "targetCondition must not use {name}: the hub does not update twins when it changes. Tag the devices with a job, and use the tag"
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn check_paths(&self) -> Result<(), HubError> {
         let results = self.done_when.iter().chain(&self.failed_when);
         // A mistyped condition for failures would never halt the rollout.
@@ -111,11 +125,12 @@ impl Tracker {
         }
     }
 
-    /// Whether a twin must have the values now. It must be of the source of the target.
-    pub fn includes(&self, row: &TwinRow<'_>) -> bool {
+    /// Whether a twin must have the values now. It must be of the source of the target. `is_admitted`: the hub has just
+    /// chosen it for the current stage.
+    pub fn includes(&self, row: &TwinRow<'_>, is_admitted: bool) -> bool {
         self.progress.state != RolloutState::RolledBack
             && self.target.is_met(row)
-            && self.has_reached(row)
+            && (self.has_reached(row) || is_admitted && !self.prepared.is_stopped)
     }
 
     fn has_reached(&self, row: &TwinRow<'_>) -> bool {
@@ -145,7 +160,8 @@ impl Tracker {
     fn state(&self, row: &TwinRow<'_>) -> DeviceState {
         let is_rolled_back = self.progress.state == RolloutState::RolledBack;
         match row.twin.assigned.0.get(&self.prepared.id) {
-            _ if !self.has_reached(row) => DeviceState::Waiting,
+            // After a rollback, no twin tells whether it was reached.
+            _ if !is_rolled_back && !self.has_reached(row) => DeviceState::Waiting,
             Some(assignment) if assignment.status == AssignmentStatus::Targeted => {
                 DeviceState::Overridden
             }

@@ -116,7 +116,10 @@ impl Configuration {
             created_time_utc: self.created,
             last_updated_time_utc: self.updated,
             etag: self.etag(),
-            system_metrics: MetricsView { results: counts.collect(), queries: queries.into() },
+            system_metrics: MetricsView {
+                results: counts.chain(results.reported.clone()).collect(),
+                queries: queries.into_iter().chain(self.reported_queries()).collect(),
+            },
             metrics: MetricsView { results: results.custom.clone(), queries: self.metrics.clone() },
             plan: self.plan.clone(),
             unknown: Object::new(),

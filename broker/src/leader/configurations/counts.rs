@@ -111,6 +111,10 @@ impl Configurator<'_> {
         for (name, query) in &configuration.metrics {
             custom.extend(queries.count_rows(query).await.ok().map(|count| (name.clone(), count)));
         }
+        let mut reported = BTreeMap::new();
+        for (name, query) in configuration.reported_queries() {
+            reported.extend(queries.count_rows(&query).await.ok().map(|count| (name, count)));
+        }
         tracing::debug!(
             %id,
             modules = has_modules(configuration),
@@ -118,6 +122,6 @@ impl Configurator<'_> {
             ?applied,
             "calculated the metrics of a configuration"
         );
-        MetricResults { targeted, applied, custom }
+        MetricResults { targeted, applied, reported, custom }
     }
 }

@@ -1,7 +1,8 @@
 //! Automatic device configurations (service-protocols.md 2.11).
 //!
-//! [`rollout`] applies them to the twins, [`stages`] follows their plans, and [`counts`] calculates their metrics.
+//! [`rollout`] applies them to the twins, [`stages`] follows their plans, [`admission`] fills their stages, and [`counts`] calculates their metrics.
 
+mod admission;
 mod counts;
 mod direct;
 mod rollout;
@@ -134,7 +135,8 @@ impl Configurator<'_> {
                 document.as_ref().and_then(|document| document.stored.configuration.as_ref());
             let mut configuration = put(existing, count, request.clone(), if_match, now)?;
             configuration.progress = progress.or(configuration.progress);
-            check(&configuration)?;
+            self.require_admissions(&mut configuration);
+            check(&configuration, existing)?;
             let stored = StoredConfiguration {
                 id: request.id.clone(),
                 configuration: Some(configuration),
@@ -178,6 +180,10 @@ impl Configurator<'_> {
         id: &ConfigurationId,
         if_match: Option<&IfMatch>,
     ) -> Result<(), HubError> {
+        // Twins must learn of a rollback before the rollout is gone: its successors could bring its values back.
+        if self.configuration(id).is_ok() {
+            self.wait_for_removal(id).await?;
+        }
         for _ in 0..ATTEMPTS_MAX {
             let document = self.leader.state.configuration_document(id.as_str())?;
             let existing =
@@ -207,6 +213,7 @@ impl Configurator<'_> {
             let configuration = stored.configuration.as_mut().ok_or_else(not_found)?;
             let before = configuration.progress();
             change(configuration)?;
+            self.require_admissions(configuration);
             let (after, changed) = (configuration.progress(), configuration.clone());
             if before == after {
                 return Ok(changed);
@@ -218,6 +225,17 @@ impl Configurator<'_> {
             }
         }
         Err(HubError::Busy)
+    }
+
+    /// Nodes of version 0.2 know no admissions, so until the upgrade is finalized, stages have thresholds.
+    fn has_admissions(self) -> bool {
+        self.leader.cluster_version() >= ClusterVersion::V0_3
+    }
+
+    fn require_admissions(self, rollout: &mut Configuration) {
+        if let Some(progress) = rollout.progress.as_mut().filter(|_| self.has_admissions()) {
+            progress.require_admissions();
+        }
     }
 
     /// Stores the document, if it still has this ETag, or if it still does not exist.
@@ -247,8 +265,11 @@ impl Configurator<'_> {
 }
 
 /// Validates the condition and the queries of a configuration.
-fn check(configuration: &Configuration) -> Result<(), HubError> {
-    Tracker::new(configuration)?;
+fn check(configuration: &Configuration, existing: Option<&Configuration>) -> Result<(), HubError> {
+    let tracker = Tracker::new(configuration)?;
+    if existing.is_none_or(|existing| existing.target_condition != configuration.target_condition) {
+        tracker.check_target()?;
+    }
     for (name, query) in &configuration.metrics {
         Query::parse(query)
             .map_err(|error| HubError::InvalidArgument(format!("metric {name:?}: {error}")))?;

@@ -12,7 +12,9 @@ use futures_util::{StreamExt, stream};
 use ironhub_api::requests::reads::{ScanOutput, ScanPartition, SelectionText};
 use ironhub_api::requests::steps::RollOut;
 use ironhub_domain::HubError;
-use ironhub_domain::configuration::{Configuration, TargetCondition, TargetSource};
+use ironhub_domain::configuration::{
+    Configuration, ConfigurationId, TargetCondition, TargetSource,
+};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::registry::IfMatch;
@@ -24,9 +26,9 @@ use crate::leader::system::QUIET_TIME;
 use crate::metrics::configurations as meters;
 
 /// Number of twins that are read at a time.
-const PAGE: usize = 256;
+pub(super) const PAGE: usize = 256;
 /// Maximum number of twins of a partition that are updated at the same time.
-const UPDATES_AT_ONCE: usize = 16;
+pub(super) const UPDATES_AT_ONCE: usize = 16;
 /// Delay before a failed rollout is retried.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
@@ -156,7 +158,7 @@ impl Configurator<'_> {
                 ScanPartition { from, selection: selection.clone(), output, is_short: false };
             let found = self.leader.queries().scan_partition(request).await?;
             let results: Vec<_> = stream::iter(self.outdated_twins(found.identities).await?)
-                .map(|identity| self.configure(identity))
+                .map(|identity| self.configure(identity, None))
                 .buffer_unordered(UPDATES_AT_ONCE)
                 .collect()
                 .await;
@@ -182,12 +184,17 @@ impl Configurator<'_> {
         .await
     }
 
-    async fn configure(self, identity: IdentityId) -> Result<(), HubError> {
+    /// `admitted` is a rollout that now reaches the twin.
+    pub(super) async fn configure(
+        self,
+        identity: IdentityId,
+        admitted: Option<ConfigurationId>,
+    ) -> Result<(), HubError> {
         self.leader.wait_for_facts().await?;
         let configured = match self.leader.existing_actor(&identity.device) {
             Ok(handle) => {
                 let module = identity.module;
-                handle.ask(|actor, reply, ctx| actor.configure(module, reply, ctx)).await
+                handle.ask(|actor, reply, ctx| actor.configure(module, admitted, reply, ctx)).await
             }
             Err(error) => Err(error),
         };

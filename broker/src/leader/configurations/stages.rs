@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 use ironhub_api::replies::changes::HubChange;
 use ironhub_domain::HubError;
 use ironhub_domain::configuration::rollout::{
-    ALL_POSITIONS, RolloutAction, RolloutCounts, RolloutPlan, RolloutProgress, RolloutState, Step,
+    RolloutAction, RolloutCounts, RolloutPlan, RolloutProgress, RolloutState, Step,
 };
-use ironhub_domain::configuration::{Configuration, ConfigurationId, TargetCondition};
+use ironhub_domain::configuration::{Configuration, ConfigurationId};
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::query::{Query, SortedPage};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::twin::Object;
 use parking_lot::Mutex;
 use tokio::time::{timeout, timeout_at};
 
-use super::{Configurator, has_modules};
+use super::Configurator;
+use super::admission::{ADMISSIONS_MAX, select_superset, source_of};
 use crate::clock;
 use crate::leader::internal_error;
 use crate::metrics::hub::GaugeSet;
@@ -39,8 +39,6 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Maximum time that a new start of a rollout waits for the end of the last one.
 const REMOVAL_WAIT_MAX: Duration = Duration::from_secs(3);
-/// A stage of up to this size gets its exact number of devices. The share of a larger one is close enough by chance.
-const EXACT_DEVICES_MAX: u64 = 1000;
 
 /// The newest count of each rollout.
 #[derive(Default)]
@@ -101,7 +99,7 @@ impl Configurator<'_> {
         {
             if !matches!(timeout_at(end, changes.changed()).await, Ok(Ok(()))) {
                 return Err(HubError::InvalidArgument(format!(
-                    "the hub is still taking rollout {id} back from its twins; try again later, or use another id"
+                    "the hub is still taking rollout {id} back from its twins; try again later"
                 )));
             }
         }
@@ -134,18 +132,7 @@ impl Configurator<'_> {
 
     async fn count_devices(self, rollout: &Configuration) -> Result<RolloutCounts, HubError> {
         let (start, time) = (Instant::now(), clock::now());
-        let state = format!("rollouts.[[{}]].state", rollout.id);
-        let query = select_targets(
-            rollout,
-            &format!("{state} AS state, COUNT() AS devices"),
-            &format!("GROUP BY {state}"),
-        );
-        let groups = self.leader.queries().groups(&query).await?;
-        let counts = groups.iter().filter_map(|row| {
-            Some((row.get("state")?.as_str()?.to_owned(), row.get("devices")?.clone()))
-        });
-        let devices =
-            serde_json::from_value(Object::from_iter(counts).into()).map_err(internal_error)?;
+        let devices = read_counts(&self.leader.queries().groups(&count_query(rollout)).await?)?;
         let reuse_until = Instant::now() + PAUSE_MIN.max(start.elapsed() * PAUSE_FACTOR);
         let count =
             Count { devices, time, version: (rollout.updated, rollout.progress()), reuse_until };
@@ -201,14 +188,66 @@ impl Configurator<'_> {
         let mut all = Vec::new();
         for (rollout, plan) in planned {
             if rollout.progress().state == RolloutState::Running {
-                // A leader that does not know the newest stage would count its devices as waiting.
-                self.leader.spread_facts().await?;
-                let counts = self.count_devices(rollout).await?;
-                self.take_step(rollout, plan, &counts).await?;
-                all.push(counts);
+                all.push(self.review_plan(rollout, plan).await);
             }
         }
-        Ok(all)
+        all.into_iter().collect()
+    }
+
+    async fn review_plan(
+        self,
+        rollout: &Configuration,
+        plan: &RolloutPlan,
+    ) -> Result<RolloutCounts, HubError> {
+        // A leader that does not know the newest stage would count its devices as waiting.
+        self.leader.spread_facts().await?;
+        let progress = rollout.progress();
+        let mut counts = loop {
+            let counts = match self.count_devices(rollout).await {
+                Ok(counts) => counts,
+                Err(error) => {
+                    return self.halt_on_known_failures(rollout, plan).await.and(Err(error));
+                }
+            };
+            let failures = (counts.failed, counts.reached());
+            let may_admit = self.has_admissions()
+                && !progress.skips_stage
+                && plan.check_failures(&progress, failures, clock::now()).is_none()
+                && self.configuration(&rollout.id)? == *rollout;
+            match plan.count_vacancies(&progress, &counts).filter(|_| may_admit) {
+                None => return self.take_step(rollout, plan, &counts).await.map(|()| counts),
+                Some((percent, devices)) => {
+                    self.admit(rollout, percent, devices.min(ADMISSIONS_MAX)).await?;
+                    if devices <= ADMISSIONS_MAX {
+                        break self.count_devices(rollout).await?;
+                    }
+                }
+            }
+        };
+        // Targets can appear all the time. Those that wait for their admission must delay the stage only like pending ones.
+        if let Some((_, devices)) = plan.count_vacancies(&progress, &counts) {
+            (counts.pending, counts.waiting) = (counts.pending + devices, counts.waiting - devices);
+        }
+        self.take_step(rollout, plan, &counts).await.map(|()| counts)
+    }
+
+    /// Without all partitions, a rollout admits nobody and ends no stage. It still halts on the failures in the others.
+    async fn halt_on_known_failures(
+        self,
+        rollout: &Configuration,
+        plan: &RolloutPlan,
+    ) -> Result<(), HubError> {
+        let mut known =
+            read_counts(&self.leader.queries().available_groups(&count_query(rollout)).await?)?;
+        // The devices of the missing partitions count as pending.
+        let last = self.leader.system()?.rollouts.entry(&rollout.id).count;
+        known.pending +=
+            last.map_or(0, |last| last.devices.reached()).saturating_sub(known.reached());
+        let failures = (known.failed, known.reached());
+        match plan.check_failures(&rollout.progress(), failures, clock::now()) {
+            Some(halted) => self.store_step(rollout, plan, halted, &known).await,
+            None => Ok(()),
+        }
     }
 
     async fn take_step(
@@ -217,12 +256,31 @@ impl Configurator<'_> {
         plan: &RolloutPlan,
         counts: &RolloutCounts,
     ) -> Result<(), HubError> {
-        let (id, before) = (&rollout.id, rollout.progress());
+        let before = rollout.progress();
         let after = match plan.decide(&before, counts, clock::now()) {
             Step::Change(progress) => progress,
-            Step::BeginStage { percent, devices } => before
-                .begin_stage(self.find_threshold(rollout, percent, devices).await?, clock::now()),
+            Step::BeginStage { percent, .. } if percent < 100.0 && self.has_admissions() => {
+                before.begin_stage(0, clock::now())
+            }
+            Step::BeginStage { percent, devices } => {
+                let missing = devices.saturating_sub(counts.targeted() - counts.waiting);
+                before.begin_stage(
+                    self.find_threshold(rollout, percent, missing).await?,
+                    clock::now(),
+                )
+            }
         };
+        self.store_step(rollout, plan, after, counts).await
+    }
+
+    async fn store_step(
+        self,
+        rollout: &Configuration,
+        plan: &RolloutPlan,
+        after: RolloutProgress,
+        counts: &RolloutCounts,
+    ) -> Result<(), HubError> {
+        let (id, before) = (&rollout.id, rollout.progress());
         let stored = self.change_progress(id, |current| {
             // A change during the count, such as a pause, starts the next review.
             if current == rollout {
@@ -230,7 +288,8 @@ impl Configurator<'_> {
             }
             Ok(())
         });
-        let is_stored = stored.await?.progress() == after;
+        let stored = stored.await?.progress();
+        let is_stored = RolloutProgress { threshold: after.threshold, ..stored } == after;
         let summary = match after.state {
             _ if !is_stored || after.changed == before.changed => return Ok(()),
             RolloutState::Halted => format!(
@@ -254,39 +313,20 @@ impl Configurator<'_> {
         self.leader.record_change(change).await;
         Ok(())
     }
-
-    /// The threshold below which this share of the targets has its positions.
-    async fn find_threshold(
-        self,
-        rollout: &Configuration,
-        percent: f64,
-        devices: u64,
-    ) -> Result<u64, HubError> {
-        let by_chance = (ALL_POSITIONS as f64 * percent / 100.0) as u64;
-        if by_chance == ALL_POSITIONS || !(1..=EXACT_DEVICES_MAX).contains(&devices) {
-            return Ok(by_chance);
-        }
-        let query = select_targets(rollout, &format!("rollouts.[[{}]].position", rollout.id), "");
-        let page = SortedPage {
-            column: "position".into(),
-            rows_max: devices as usize,
-            ..SortedPage::default()
-        };
-        let rows = self.leader.queries().sort(&query, &page).await?.rows;
-        let last = rows.values().filter_map(|row| row.get("position")?.as_u64()).max();
-        Ok(last.map_or(by_chance, |last| last + 1))
-    }
 }
 
-/// A query that includes all targets of a rollout. Their condition only lets it use an index, so it is left out if it is too long.
-fn select_targets(rollout: &Configuration, columns: &str, end: &str) -> String {
-    let select = format!(
-        "SELECT {columns} FROM devices{}",
-        if has_modules(rollout) { ".modules" } else { "" }
-    );
-    let narrow = match rollout.target().condition {
-        TargetCondition::Where(condition) => Some(format!("{select} WHERE {condition} {end}")),
-        TargetCondition::All | TargetCondition::Nothing => None,
-    };
-    narrow.filter(|text| Query::parse(text).is_ok()).unwrap_or_else(|| format!("{select} {end}"))
+/// The query for the number of targets in each state.
+fn count_query(rollout: &Configuration) -> String {
+    let state = format!("rollouts.[[{}]].state", rollout.id);
+    let (source, targets) = (source_of(rollout), select_superset(rollout));
+    format!(
+        "SELECT {state} AS state, COUNT() AS devices FROM {source} WHERE {targets} GROUP BY {state}"
+    )
+}
+
+fn read_counts(groups: &[Object]) -> Result<RolloutCounts, HubError> {
+    let counts = groups.iter().filter_map(|row| {
+        Some((row.get("state")?.as_str()?.to_owned(), row.get("devices")?.clone()))
+    });
+    serde_json::from_value(Object::from_iter(counts).into()).map_err(internal_error)
 }

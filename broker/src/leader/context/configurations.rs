@@ -1,7 +1,7 @@
 //! The configurations of the hub, with parsed conditions (service-protocols.md 2.11).
 
 use ironhub_domain::configuration::tracker::Tracker;
-use ironhub_domain::configuration::{ApplicableConfiguration, Configuration};
+use ironhub_domain::configuration::{Assignments, Configuration, ConfigurationId, Contenders};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::query::{Source, Target, TwinRow};
 
@@ -47,13 +47,25 @@ impl Configurations {
         id: &IdentityId,
         own: &TwinRow<'_>,
         device: &TwinRow<'_>,
-    ) -> Vec<ApplicableConfiguration<'_>> {
-        let targeting = self.all.iter().filter(|tracker| match tracker.target {
-            Target::All(Source::Modules) | Target::Where(Source::Modules, _) => {
-                id.module.is_some() && tracker.includes(own)
+        admitted: Option<&ConfigurationId>,
+    ) -> Contenders<'_> {
+        let targeting = self.all.iter().filter(|tracker| {
+            let is_admitted = admitted == Some(tracker.prepared.id());
+            match tracker.target {
+                Target::All(Source::Modules) | Target::Where(Source::Modules, _) => {
+                    id.module.is_some() && tracker.includes(own, is_admitted)
+                }
+                _ => tracker.includes(device, is_admitted),
             }
-            _ => tracker.includes(device),
         });
-        targeting.filter_map(|tracker| tracker.prepared.for_identity(id)).collect()
+        let targeting = Vec::from_iter(targeting.map(|tracker| &tracker.prepared));
+        Contenders::new(&targeting, id, device.device.iot_edge)
+    }
+
+    /// See [`Assignments::forget_rolled_back`].
+    pub(super) fn forget_rolled_back(&self, assigned: &Assignments) -> Assignments {
+        let mut assigned = assigned.clone();
+        assigned.forget_rolled_back(self.all.iter().map(|tracker| &tracker.prepared));
+        assigned
     }
 }

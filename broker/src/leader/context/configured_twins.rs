@@ -1,7 +1,7 @@
 //! Compares twins with the configurations that target them.
 
 use ironhub_domain::HubError;
-use ironhub_domain::configuration::{ConfigurationUpdate, resolve};
+use ironhub_domain::configuration::{ConfigurationId, ConfigurationUpdate, resolve};
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::registry::IfMatch;
 use ironhub_domain::twin::{SectionChange, TwinUpdate};
@@ -15,7 +15,7 @@ impl PartitionContext {
     /// Whether the configurations are applied to the twin, and to the twins of a device's modules. Returns `true` for a
     /// twin that does not exist.
     pub(crate) fn is_configured(&self, id: &IdentityId) -> Result<bool, HubError> {
-        if self.find_configuration_update(id)?.is_some() {
+        if self.find_configuration_update(id, None)?.is_some() {
             return Ok(false);
         }
         if id.module.is_none() {
@@ -23,7 +23,7 @@ impl PartitionContext {
                 self.read(|store, partition| records::modules(store, partition, &id.device))?;
             for module in modules {
                 let id = IdentityId { device: id.device.clone(), module: Some(module.id) };
-                if self.find_configuration_update(&id)?.is_some() {
+                if self.find_configuration_update(&id, None)?.is_some() {
                     return Ok(false);
                 }
             }
@@ -31,10 +31,12 @@ impl PartitionContext {
         Ok(true)
     }
 
-    /// The update that brings the twin in line with the configurations, if one is necessary.
+    /// The update that brings the twin in line with the configurations, if one is necessary. `admitted` is a rollout that has
+    /// chosen the twin for its stage.
     pub(crate) fn find_configuration_update(
         &self,
         id: &IdentityId,
+        admitted: Option<&ConfigurationId>,
     ) -> Result<Option<ConfigurationUpdate>, HubError> {
         let configurations = self.facts().configurations.load();
         let Some(own) = self.load_with_twin(id)? else { return Ok(None) };
@@ -49,9 +51,11 @@ impl PartitionContext {
         };
         let row = own.row();
         let device_row = device.as_ref().map(IdentityWithTwin::row);
-        let applicable = configurations.applicable(id, &row, device_row.as_ref().unwrap_or(&row));
+        let applicable =
+            configurations.applicable(id, &row, device_row.as_ref().unwrap_or(&row), admitted);
         let twin = &own.twin;
-        let Some(update) = resolve(&applicable, &twin.assigned, &twin.desired.values) else {
+        let assigned = configurations.forget_rolled_back(&twin.assigned);
+        let Some(update) = resolve(&applicable, &assigned, &twin.desired.values) else {
             return Ok(None);
         };
         let limits = self.facts().settings.load().twin_limits();

@@ -308,6 +308,7 @@ answers! { leader:
         leader.devices().dispatch_method(identity, call, id, repeated_after).await
     };
     RollOut { partition, configuration } => leader.configurator().roll_out_in(partition, &configuration).await;
+    AdmitToRollout { partition, rollout, threshold, max } => leader.configurator().admit_in(partition, &rollout, threshold, max).await;
     ChangeJobRows { partition, command } => leader.jobs().change_job_rows(partition, command).await;
     StoreJobEvent { key, job, correlation_id } => {
         let context = leader.state.context(&key);

@@ -220,6 +220,23 @@ impl Queries<'_> {
             .await
     }
 
+    /// Like [`Self::groups`], but leaves out the partitions that do not answer. Each count is therefore a lower bound.
+    pub(crate) async fn available_groups(self, text: &str) -> Result<Vec<Object>, HubError> {
+        let Some(mut groups) = Query::parse(text)?.aggregator() else { return Ok(Vec::new()) };
+        let (caller, text) = (self.own_caller().await?, SelectionText::Query(text.to_owned()));
+        for partition in self.list_partitions(&Selection::parse(&text)?) {
+            let add = |reply: ScanReply| Ok(groups.merge(reply.groups.0)?);
+            let scan =
+                self.scan_some(text.clone(), Some(partition), ScanOutput::Groups, &caller, add);
+            if self.leader.state.links.leaders.get(partition).is_some()
+                && let Err(error) = scan.await
+            {
+                tracing::debug!(%partition, %error, "a count omits a partition");
+            }
+        }
+        Ok(groups.finish())
+    }
+
     /// The number of rows that meet a condition.
     pub(crate) async fn count(self, text: SelectionText) -> Result<u64, HubError> {
         self.leader
@@ -256,6 +273,18 @@ impl Queries<'_> {
         caller: &Caller,
         add: impl FnMut(ScanReply) -> Result<(), HubError> + Send,
     ) -> Result<(), HubError> {
+        self.scan_some(text, None, output, caller, add).await
+    }
+
+    /// Like [`Self::scan_all`], but can be limited to one partition.
+    async fn scan_some(
+        self,
+        text: SelectionText,
+        only: Option<PartitionId>,
+        output: ScanOutput,
+        caller: &Caller,
+        add: impl FnMut(ScanReply) -> Result<(), HubError> + Send,
+    ) -> Result<(), HubError> {
         let selection = Selection::parse(&text)?;
         let has_counters =
             CountPlan::of(&selection, &output).is_some_and(|plan| plan.reads_counters());
@@ -278,7 +307,7 @@ impl Queries<'_> {
             Ok(())
         };
         let at_once = if has_counters { READS_AT_ONCE } else { SCANS_AT_ONCE };
-        stream::iter(self.list_partitions(&selection))
+        stream::iter(only.map_or_else(|| self.list_partitions(&selection), |only| vec![only]))
             .map(Ok)
             .try_for_each_concurrent(at_once, scan)
             .await

@@ -1,6 +1,7 @@
 //! Configurations, with contents as JSON.
 
 mod contents;
+mod deployments;
 mod imports;
 mod model;
 mod records;

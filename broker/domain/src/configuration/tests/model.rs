@@ -32,7 +32,7 @@ fn settings() -> impl Strategy<Value = Settings> {
                 values.insert(path, value);
             }
         }
-        Settings { values, is_base: false }
+        Settings { values, ..Settings::default() }
     })
 }
 
@@ -64,8 +64,7 @@ fn contenders<'a>(
             priority: *priority,
             created: UnixMs(*created),
             settings,
-            is_deployment: false,
-            needs_deployment: false,
+            role: resolve::Role::Configuration,
             restores: false,
             is_stopped: false,
         })
@@ -83,18 +82,15 @@ fn check(
     desired: &mut Object,
 ) -> Result<(), TestCaseError> {
     let before = desired.clone();
-    let done = resolve(contenders, assigned, desired);
+    let all = Contenders { list: contenders.to_vec(), has_base: false };
+    let done = resolve(&all, assigned, desired);
     if let Some(ConfigurationUpdate { patch, assigned: now }) = done {
         merge(desired, patch);
         *assigned = now;
     } else {
         prop_assert_eq!(&before, &*desired);
     }
-    prop_assert_eq!(
-        resolve(contenders, assigned, desired),
-        None,
-        "the second call changes nothing"
-    );
+    prop_assert_eq!(resolve(&all, assigned, desired), None, "the second call changes nothing");
 
     let named: Vec<_> = assigned.0.keys().collect();
     let mut expected: Vec<_> = contenders.iter().map(|one| one.id).collect();

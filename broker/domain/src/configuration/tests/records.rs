@@ -67,6 +67,7 @@ fn put_and_delete_check_existence_and_etag() {
 #[test]
 fn configuration_has_the_format_of_the_sdks() {
     let results = MetricResults {
+        reported: Default::default(),
         targeted: Some(5),
         applied: Some(3),
         custom: BTreeMap::from([("pending".into(), 1)]),

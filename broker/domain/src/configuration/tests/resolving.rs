@@ -36,8 +36,10 @@ impl Device {
         identity: &IdentityId,
         configurations: &[&PreparedConfiguration],
     ) -> Option<Value> {
-        let contenders: Vec<_> =
-            configurations.iter().filter_map(|one| one.for_identity(identity)).collect();
+        self.assigned.forget_rolled_back(configurations.iter().copied());
+        let targeting =
+            Vec::from_iter(configurations.iter().copied().filter(|one| !one.is_rolled_back));
+        let contenders = Contenders::new(&targeting, identity, true);
         let ConfigurationUpdate { patch, assigned } =
             resolve(&contenders, &self.assigned, &self.desired)?;
         merge(&mut self.desired, patch.clone());
@@ -217,8 +219,7 @@ fn layered_settings_are_added_to_one_base_deployment() {
         deploys("layer", 3, json!({"properties.desired.y.w": 2, "properties.desired.x": 3})),
     ];
     let resolved = |identity: &IdentityId| {
-        let contenders: Vec<_> =
-            configurations.iter().filter_map(|one| one.for_identity(identity)).collect();
+        let contenders = Contenders::new(&configurations.each_ref(), identity, true);
         resolve(&contenders, &Assignments::default(), &Object::new())
     };
     let done = resolved(&module("m")).unwrap();
@@ -229,7 +230,8 @@ fn layered_settings_are_added_to_one_base_deployment() {
     assert_eq!(resolved(&module("other")), None, "no content for this module");
     let of_device = resolved(&DeviceId::new("d1").unwrap().into()).unwrap();
     assert!(of_device.patch.is_empty(), "the device has assignments, but no settings");
-    assert!(of_device.assigned.0.values().all(|one| one.status == AssignmentStatus::Applied));
+    let status = |name: &str| of_device.assigned.status(name).unwrap().as_str();
+    assert_eq!(["base", "layer", "lower", "empty"].map(status), statuses);
 }
 
 #[test]
@@ -286,15 +288,9 @@ fn layers_are_removed_only_while_a_base_deployment_applies() {
     new.check(json!({}), &[("added", "Targeted", &[])]);
     // An earlier version of the hub applied it. The gateway keeps the module.
     let mut earlier = Device::new(json!({}));
-    earlier.apply_to(&module("m"), &[&added]);
+    earlier.apply(&[&sets("added", 2, 1, json!({"modules": {"b": {"v": 1}}}))]);
     earlier.apply_to(&module("$edgeAgent"), &[&added]);
     earlier.check(json!({"modules": {"b": {"v": 1}}}), &[("added", "Targeted", &[])]);
-    // Other modules get their properties in any case.
-    let mut other = Device::new(json!({}));
-    other.apply_to(&module("m"), &[&added]);
-    other.check(json!({"modules": {"b": {"v": 1}}}), &[("added", "Applied", &["modules.b.v"])]);
-    other.apply_to(&module("m"), &[]);
-    other.check(json!({}), &[]);
 }
 
 #[test]
@@ -304,7 +300,7 @@ fn unchangeable_twin_keeps_its_settings() {
     let mut device = Device::new(json!({}));
     device.apply(&[&first]);
     let identity = DeviceId::new("d1").unwrap().into();
-    let contenders = [second.for_identity(&identity).unwrap()];
+    let contenders = Contenders::new(&[&second], &identity, false);
     let wanted = resolve(&contenders, &device.assigned, &device.desired).unwrap().assigned;
     device.assigned = device.assigned.keep_and_target(&wanted);
     device.check(json!({"a": 1}), &[("first", "Applied", &["a"]), ("second", "Targeted", &[])]);
@@ -361,4 +357,23 @@ fn a_rollback_does_not_bring_the_values_of_a_halted_rollout_back() {
         device.apply(configurations);
     }
     device.check(json!({"fw": 1}), &[]);
+}
+
+#[test]
+fn no_order_of_rollbacks_brings_the_values_of_one_back() {
+    let shapes = [json!({"fw": 1}), json!({"fw": {"v": 1, "own": 1}}), json!({})];
+    let orders = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1]];
+    for (before, order) in shapes.iter().flat_map(|shape| orders.map(|order| (shape, order))) {
+        let mut all =
+            [2, 3, 4].map(|v| sets_with_plan(&format!("v{v}"), v, json!({"fw": {"v": v}})));
+        let mut device = Device::new(before.clone());
+        for count in 1..=3 {
+            device.apply(&all.each_ref()[..count]);
+        }
+        for index in order {
+            all[index].is_rolled_back = true;
+            device.apply(&all.each_ref());
+        }
+        device.check(before.clone(), &[]);
+    }
 }

@@ -127,3 +127,20 @@ fn after_the_last_stage_has_begun_the_targets_can_only_shrink() {
         assert_eq!(result.is_ok(), is_accepted, "{condition}");
     }
 }
+
+#[test]
+fn a_stage_has_vacancies_up_to_its_share_of_the_targets() {
+    let rollout = put_rollout(None, json!({})).unwrap();
+    let progress = rollout.progress().begin_stage(0, UnixMs(0));
+    for (pending, overridden, waiting, expected) in [
+        (0, 0, 2, Some(1)),
+        (1, 0, 99, None),
+        (1, 0, 199, Some(1)),
+        (1, 1, 198, None),
+        (5, 0, 5, None),
+    ] {
+        let counts = RolloutCounts { pending, overridden, waiting, ..RolloutCounts::default() };
+        let vacancies = rollout.plan.as_ref().unwrap().count_vacancies(&progress, &counts);
+        assert_eq!(vacancies.map(|(_, devices)| devices), expected, "{counts:?}");
+    }
+}

@@ -5,7 +5,7 @@ use actix::{ActorFutureExt, AsyncContext};
 use ironhub_api::session::DeviceTwin;
 use ironhub_api::views::TwinView;
 use ironhub_domain::HubError;
-use ironhub_domain::configuration::Assignments;
+use ironhub_domain::configuration::{Assignments, ConfigurationId};
 use ironhub_domain::device::GroupTag;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::job::JobId;
@@ -202,8 +202,17 @@ impl DeviceActor {
     }
 
     /// Applies the configurations to the twin, and to the twins of a device's modules.
-    pub(crate) fn configure(&mut self, module: Option<ModuleId>, reply: Reply<()>, ctx: &mut Ctx) {
-        self.configure_next(ConfigurationRun::on_request(&self.identities, module, reply), ctx);
+    pub(crate) fn configure(
+        &mut self,
+        module: Option<ModuleId>,
+        admitted: Option<ConfigurationId>,
+        reply: Reply<()>,
+        ctx: &mut Ctx,
+    ) {
+        self.configure_next(
+            ConfigurationRun::on_request(&self.identities, module, admitted, reply),
+            ctx,
+        );
     }
 
     /// Checks the configurations after a change of the identity.

@@ -1,12 +1,14 @@
 use std::time::Duration;
 
 use ironhub_domain::HubError;
+use ironhub_domain::configuration::rollout::RolloutState;
 use ironhub_domain::configuration::{
     Configuration, ConfigurationId, ConfigurationRequest, DirectContent, StoredConfiguration,
 };
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
+use ironhub_domain::version::ClusterVersion;
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
@@ -308,5 +310,44 @@ fn conditions_are_evaluated_again_after_device_activity() {
         check(&hub, device(), json!({}), &[]).await;
         drop(hub.connect(device()).await);
         becomes(&hub, device(), json!({ "t": 1 })).await;
+    });
+}
+
+#[test]
+fn without_a_partition_a_rollout_admits_nobody_and_still_halts() {
+    run(|| async {
+        let disks = Disks::new();
+        let names = Vec::from_iter((0..20).map(|number| format!("d{number}")));
+        let follow = |hub: &TestHub| {
+            hub.system().adopt_version(ClusterVersion::V0_3);
+            let leader = hub.leader.clone();
+            actix_rt::spawn(async move { leader.configurator().follow_plans().await })
+        };
+        let hub = TestHub::with_devices(&disks, names.clone()).await;
+        let task = follow(&hub);
+        let mut body = device_content("*", 0, json!({"fw": 2}));
+        body["plan"] = json!({"stages": [50, 100], "failedWhen": "tags.failed = true"});
+        put(&hub, "fw", body, None).await;
+        let count = || hub.leader.configurator().configuration(&id("fw")).unwrap().applied_query();
+        while hub.leader.queries().count_rows(&count()).await != Ok(10) {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        task.abort();
+        let lost = hub.state.partition_of(&device_named("d0").device);
+        hub.stop();
+
+        let hub = TestHub::start_without(Some(lost), &disks, Default::default()).await;
+        follow(&hub);
+        let is_available = |one: &IdentityId| hub.state.partition_of(&one.device) != lost;
+        for new in (0..20).map(|number| device_named(&format!("new{number}"))).filter(is_available)
+        {
+            hub.create(new.device.as_str()).await;
+            check(&hub, &new, json!({}), &[]).await;
+        }
+        for old in names.iter().map(|name| device_named(name)).filter(is_available) {
+            hub.set_tags(&old, r#"{"failed":true}"#).await;
+        }
+        let state = || hub.leader.configurator().configuration(&id("fw")).unwrap().progress().state;
+        cluster::until(|| state() == RolloutState::Halted).await;
     });
 }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
-use ironhub_domain::configuration::Assignments;
+use ironhub_domain::configuration::{Assignments, ConfigurationId};
 use ironhub_domain::ids::ModuleId;
 
 use super::changes::encode_configuration_update;
@@ -18,6 +18,8 @@ use crate::leader::actor::reply::Reply;
 /// Twins that still have to be checked, and the caller that waits for the result.
 pub(crate) struct ConfigurationRun {
     remaining: VecDeque<Option<ModuleId>>,
+    /// A rollout that has chosen this identity for its stage.
+    admitted: Option<ConfigurationId>,
     reply: Option<Reply<()>>,
 }
 
@@ -37,13 +39,14 @@ impl ConfigurationRun {
         if module.is_none() && configurations.affect_modules() {
             remaining.extend(module_ids(identities));
         }
-        Some(Self { remaining, reply: None })
+        Some(Self { remaining, admitted: None, reply: None })
     }
 
     /// The run for the twin, and for the twins of a device's modules.
     pub(crate) fn on_request(
         identities: &Identities,
         module: Option<ModuleId>,
+        admitted: Option<ConfigurationId>,
         reply: Reply<()>,
     ) -> Self {
         let mut remaining = VecDeque::new();
@@ -53,7 +56,7 @@ impl ConfigurationRun {
             remaining.extend(module_ids(identities));
         }
         remaining.push_back(module);
-        Self { remaining, reply: Some(reply) }
+        Self { remaining, admitted, reply: Some(reply) }
     }
 
     /// Finds the next twin that needs an update, and encodes the command for it.
@@ -63,7 +66,9 @@ impl ConfigurationRun {
     ) -> Result<Option<(Option<ModuleId>, Bytes)>, HubError> {
         while let Some(module) = self.remaining.pop_front() {
             let identity = identities.id(module.as_ref());
-            if let Some(update) = identities.context().find_configuration_update(&identity)? {
+            if let Some(update) =
+                identities.context().find_configuration_update(&identity, self.admitted.as_ref())?
+            {
                 let command = encode_configuration_update(identities, module.as_ref(), update);
                 return Ok(Some((module, command)));
             }
