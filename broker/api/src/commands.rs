@@ -76,7 +76,7 @@ choice!(Command {
 });
 
 choice!(JobCommand {
-    0x50 Target { 1 job, 2 job_type, 3 identities, 4 now },
+    0x50 Target { 1 job, 2 job_type, 3 identities, 4 now, 5 notes_generations },
     0x51 UpdateTwin { 1 job, 2 update as Required },
     0x52 UpdateDeviceJob { 1 job, 2 identity, 3 update as Inline, 5 now },
     0x53 UpdateRows { 1 job, 2 action, 3 after, 4 now },

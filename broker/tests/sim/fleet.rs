@@ -187,6 +187,7 @@ impl Managed {
             |action| JobCommand::UpdateRows { job: id.clone(), action, after: None, now };
         Some(Command::Job(match rng.random_range(0..100) {
             _ if !is_known => JobCommand::Target {
+                notes_generations: true,
                 job: job.id.clone(),
                 job_type: JobType::UpdateTwin,
                 identities: identities(),

@@ -52,22 +52,46 @@ pub struct JobRow {
     updated: UnixMs,
     outcome: Option<MethodAnswer>,
     error: Option<DeviceJobError>,
+    generation: Option<String>,
 }
-message!(JobRow { 1 job_type, 2 status, 3 start, 4 end, 5 created, 6 updated, 7 outcome, 8 error });
+message!(JobRow { 1 job_type, 2 status, 3 start, 4 end, 5 created, 6 updated, 7 outcome, 8 error, 9 generation });
 
 impl From<&DeviceJob> for JobRow {
     fn from(row: &DeviceJob) -> Self {
-        let DeviceJob { job_type, status, start, end, created, updated, outcome, error, .. } =
-            row.clone();
-        Self { job_type, status, start, end, created, updated, outcome, error }
+        let DeviceJob {
+            job_type,
+            status,
+            start,
+            end,
+            created,
+            updated,
+            outcome,
+            error,
+            generation,
+            ..
+        } = row.clone();
+        Self { job_type, status, start, end, created, updated, outcome, error, generation }
     }
 }
 
 impl JobRow {
     /// Adds the ids from the key.
     pub fn with_key(self, job: JobId, identity: IdentityId) -> DeviceJob {
-        let Self { job_type, status, start, end, created, updated, outcome, error } = self;
-        DeviceJob { identity, job, job_type, status, start, end, created, updated, outcome, error }
+        let Self { job_type, status, start, end, created, updated, outcome, error, generation } =
+            self;
+        DeviceJob {
+            identity,
+            job,
+            job_type,
+            status,
+            start,
+            end,
+            created,
+            updated,
+            outcome,
+            error,
+            generation,
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! The state of a job on one device or module: a row of `devices.jobs` (service-protocols.md 2.7).
 
+use crate::device::DeviceIdentity;
 use crate::error::{HubError, truncate};
 use crate::ids::IdentityId;
 use crate::job::id::JobId;
@@ -44,6 +45,8 @@ pub struct DeviceJob {
     /// The response to a direct method.
     pub outcome: Option<MethodAnswer>,
     pub error: Option<DeviceJobError>,
+    /// The generation id of the device when the job selected it; empty if it was already deleted. Since version 0.3.
+    pub generation: Option<String>,
 }
 
 /// All changes return whether they had an effect. Late and repeated changes have none.
@@ -61,7 +64,13 @@ impl DeviceJob {
             updated: now,
             outcome: None,
             error: None,
+            generation: None,
         }
+    }
+
+    /// Whether the job has selected this device, and not an earlier one with its id.
+    pub fn has_selected(&self, device: &DeviceIdentity) -> bool {
+        self.generation.as_ref().is_none_or(|generation| *generation == device.generation)
     }
 
     /// The job starts on this device or module.

@@ -15,6 +15,8 @@ pub enum JobCommand {
         /// At most [`JOB_ROWS_AT_ONCE`](crate::limits::JOB_ROWS_AT_ONCE).
         identities: Vec<IdentityId>,
         now: UnixMs,
+        /// Whether the rows get the generation ids of their devices. Since version 0.3.
+        notes_generations: bool,
     },
     /// Updates a twin for a job, and the row of the job. Has no effect if the row is final.
     UpdateTwin { job: JobId, update: Box<UpdateTwin> },

@@ -207,7 +207,14 @@ impl Jobs<'_> {
         }
         for (partition, identities) in of_partition {
             let job = job.clone();
-            let command = JobCommand::Target { job, job_type, identities, now: clock::now() };
+            let notes_generations = self.leader.cluster_version() >= ClusterVersion::V0_3;
+            let command = JobCommand::Target {
+                job,
+                job_type,
+                identities,
+                now: clock::now(),
+                notes_generations,
+            };
             self.leader.call(ChangeJobRows { partition, command }).await?;
         }
         Ok(())

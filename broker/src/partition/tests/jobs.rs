@@ -18,7 +18,13 @@ fn job(id: &str) -> JobId {
 
 fn target(id: &str, job_type: JobType, devices: &[&str]) -> Command {
     let identities = devices.iter().map(|id| identity(id)).collect();
-    Command::Job(JobCommand::Target { job: job(id), job_type, identities, now: UnixMs(5) })
+    Command::Job(JobCommand::Target {
+        notes_generations: true,
+        job: job(id),
+        job_type,
+        identities,
+        now: UnixMs(5),
+    })
 }
 
 fn update(id: &str, of: &str) -> Command {

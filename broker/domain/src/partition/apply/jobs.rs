@@ -17,8 +17,8 @@ pub(in crate::partition) fn apply<R: Records>(
     records: &mut R,
 ) -> ApplyResult<R> {
     match command {
-        JobCommand::Target { job, job_type, identities, now } => {
-            target(&job, job_type, identities, now, records)
+        JobCommand::Target { job, job_type, identities, now, notes_generations } => {
+            target(&job, job_type, identities, now, notes_generations, records)
         }
         JobCommand::UpdateTwin { job, update } => update_twin(&job, *update, records),
         JobCommand::UpdateDeviceJob { job, identity, update, now } => {
@@ -35,6 +35,7 @@ fn target<R: Records>(
     job_type: JobType,
     identities: Vec<IdentityId>,
     now: UnixMs,
+    notes_generations: bool,
     records: &mut R,
 ) -> ApplyResult<R> {
     if identities.len() > JOB_ROWS_AT_ONCE {
@@ -44,7 +45,12 @@ fn target<R: Records>(
     let mut created = 0;
     for identity in identities {
         if records.device_job(job, &identity)?.is_none() {
-            records.put_device_job(&DeviceJob::new(job.clone(), job_type, identity, now))?;
+            let mut row = DeviceJob::new(job.clone(), job_type, identity, now);
+            if notes_generations {
+                let device = records.device(&row.identity.device)?;
+                row.generation = Some(device.map(|device| device.generation).unwrap_or_default());
+            }
+            records.put_device_job(&row)?;
             created += 1;
         }
     }
@@ -59,7 +65,10 @@ fn update_twin<R: Records>(job: &JobId, update: UpdateTwin, records: &mut R) -> 
         return Err(Refused(HubError::JobFinished(job.as_str().to_owned())));
     };
     let now = update.now;
-    let outcome = catch_refusal(twins::update(update, records))?;
+    let outcome = match find_successor(&row, records)? {
+        Some(refusal) => Err(refusal),
+        None => catch_refusal(twins::update(update, records))?,
+    };
     row.start(now);
     let (result, outcome) = match outcome {
         Err(refusal) => (Err(DeviceJobError::new(&refusal)), Outcome::Done),
@@ -68,6 +77,12 @@ fn update_twin<R: Records>(job: &JobId, update: UpdateTwin, records: &mut R) -> 
     row.finish(result, now);
     records.put_device_job(&row)?;
     Ok(outcome)
+}
+
+/// Returns the error for a target whose id now belongs to another device.
+fn find_successor<R: Records>(row: &DeviceJob, records: &R) -> Result<Option<HubError>, R::Error> {
+    let device = records.device(&row.identity.device)?.filter(|device| !row.has_selected(device));
+    Ok(device.map(|device| HubError::DeviceNotFound(device.id.to_string())))
 }
 
 fn update_device_job<R: Records>(
@@ -80,6 +95,15 @@ fn update_device_job<R: Records>(
     let Some(mut row) = records.device_job(job, identity)? else {
         return Ok(Outcome::Affected(0));
     };
+    if update == DeviceJobUpdate::Start
+        && let Some(refusal) = find_successor(&row, records)?
+    {
+        if row.finish(Err(DeviceJobError::new(&refusal)), now) {
+            records.put_device_job(&row)?;
+        }
+        // The caller must not call the method.
+        return Ok(Outcome::Affected(0));
+    }
     let changed = match update {
         DeviceJobUpdate::Start => row.start(now),
         DeviceJobUpdate::Complete => row.finish(Ok(None), now),

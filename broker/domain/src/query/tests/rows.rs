@@ -221,6 +221,7 @@ fn projection_omits_undefined_columns() {
 fn job_row_has_the_outcome_on_one_device() {
     let device = DeviceId::new("d1").unwrap();
     let done = DeviceJob {
+        generation: None,
         identity: device.clone().into(),
         job: JobId::new("j1").unwrap(),
         job_type: JobType::DeviceMethod,
@@ -263,6 +264,7 @@ fn job_row_has_the_outcome_on_one_device() {
 #[test]
 fn job_row_has_the_members_of_its_document() {
     let job = DeviceJob {
+        generation: None,
         identity: DeviceId::new("d1").unwrap().into(),
         job: JobId::new("j1").unwrap(),
         job_type: JobType::UpdateTwin,

@@ -4,9 +4,11 @@ use std::time::Duration;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::job::{
-    DeviceJob, DeviceJobStatus, Job, JobId, JobRequest, JobStatistics, JobStatus,
+    DeviceChange, DeviceJob, DeviceJobStatus, Job, JobId, JobRequest, JobStatistics, JobStatus,
+    JobType,
 };
 use ironhub_domain::method::MethodAnswer;
+use ironhub_domain::version::ClusterVersion;
 
 use crate::hub::test_hub::*;
 use crate::leader::query::QueryRow;
@@ -287,5 +289,22 @@ fn a_deleted_job_leaves_no_results_and_its_id_can_be_used_again() {
         hub.leader.jobs().create_job(twin_job("*")).await.unwrap();
         ended(&hub).await;
         assert_eq!(version(&hub, device()), 3);
+    });
+}
+
+#[test]
+fn a_job_deletes_only_the_device_that_it_has_selected() {
+    run_with_hub(async |hub| {
+        hub.system().adopt_version(ClusterVersion::V0_3);
+        hub.create("e").await;
+        let (jobs, registry) = (hub.leader.jobs(), hub.leader.registry());
+        let targets = [device_named("d"), device_named("e")];
+        jobs.target_job(&id(), JobType::DeleteDevices, targets.to_vec()).await.unwrap();
+        registry.delete_identity(&targets[1].device, None).await.unwrap();
+        hub.create("e").await;
+        for (target, remains) in targets.into_iter().zip([false, true]) {
+            jobs.change_device_of_job(&id(), target.clone(), DeviceChange::Delete).await.unwrap();
+            assert_eq!(registry.identity(&target.device).await.is_ok(), remains, "{target}");
+        }
     });
 }

@@ -13,6 +13,7 @@ use crate::leader::query::job_rows::of_devices;
 async fn target(hub: &TestHub, job: &str, identities: Vec<IdentityId>) {
     for identity in identities {
         let command = Command::Job(JobCommand::Target {
+            notes_generations: true,
             job: JobId::new(job).unwrap(),
             job_type: JobType::UpdateTwin,
             identities: vec![identity.clone()],

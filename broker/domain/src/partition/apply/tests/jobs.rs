@@ -14,6 +14,7 @@ fn job() -> JobId {
 
 fn target(job_type: JobType, identities: &[IdentityId]) -> Command {
     Command::Job(JobCommand::Target {
+        notes_generations: true,
         job: job(),
         job_type,
         identities: identities.to_vec(),
@@ -191,4 +192,19 @@ fn all_rows_are_updated_in_several_commands() {
         let rows = records.jobs.values().map(|row| row.status);
         assert_eq!(JobStatistics::of_rows(rows), left, "{action:?}");
     }
+}
+
+#[test]
+fn a_job_does_not_reach_the_successor_of_its_device() {
+    let [device, module] = identities();
+    let mut records = records(JobType::UpdateTwin);
+    records.devices.get_mut(&device.device).unwrap().generation = "next".into();
+    let twins = records.twins.clone();
+    assert_eq!(run(update(&device, "*"), &mut records), Outcome::Done);
+    assert_eq!(
+        run(update_row(&module, DeviceJobUpdate::Start), &mut records),
+        Outcome::Affected(0)
+    );
+    let statuses = identities().map(|identity| status(&identity, &records));
+    assert_eq!((statuses, records.twins), ([DeviceJobStatus::Failed; 2], twins));
 }
