@@ -14,6 +14,7 @@ use ironhub_api::requests::reads::ReadBlobs;
 use ironhub_api::requests::steps::ChangeBlob;
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::HubError;
+use ironhub_domain::blob::BlobAction;
 use ironhub_domain::blob::{
     Blob, BlobCommand, BlobOutcome, BlobRefusal, Container, ContainerId, Content, StagedBlock,
     Staging, Stamp,
@@ -22,6 +23,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::KeyHash;
 use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
 
 use super::{Leader, internal_error};
@@ -114,8 +116,14 @@ impl Leader {
 impl ReplicatedState for PartitionBlobs {
     fn apply(
         &self,
-        command: BlobCommand,
+        mut command: BlobCommand,
     ) -> BoxFuture<'_, Result<Result<BlobOutcome, BlobRefusal>, BlobError>> {
+        // A replica of version 0.2 would compare the claim with no lease.
+        if let BlobAction::Delete(conditions) = &mut command.action
+            && self.leader.cluster_version() < ClusterVersion::V0_3
+        {
+            conditions.claim = None;
+        }
         let partition = self.partition_of(&command.container.name);
         async move { self.leader.call(ChangeBlob { partition, command }).await.map_err(of_proposal) }
             .boxed()

@@ -25,14 +25,13 @@ use crate::state::ReplicatedState;
 /// Most containers of a hub, including the container of uploads.
 pub const CONTAINERS_MAX: usize = 1000;
 /// The name of the blob that has the lease of its container.
-pub(crate) const LEASE_BLOB: &str = "";
+pub(crate) const LEASE_BLOB: &str = lease::CONTAINER_BLOB;
 
 /// All containers of a hub.
 pub struct Containers {
     pub(super) state: Arc<dyn ReplicatedState>,
     uploads: (ContainerName, Container),
-    /// Held while this node creates, leases or deletes a container, so that their number stays within the limit, and so that no
-    /// leased container is deleted.
+    /// Held while this node creates, leases or deletes a container, so that their number stays within the limit.
     pub(super) changing: Mutex<()>,
     deleted: Notify,
     /// The partitions in which this node has deleted a container since its last sweep.
@@ -135,7 +134,7 @@ impl Containers {
     pub async fn delete(
         &self,
         name: &ContainerName,
-        mut conditions: Conditions,
+        conditions: Conditions,
         now: UnixMs,
     ) -> Result<(), BlobError> {
         if *name == self.uploads.0 {
@@ -144,13 +143,17 @@ impl Containers {
         let _changing = self.changing.lock().await;
         let container = self.get(name).await?;
         let stamp = container.stamp(now);
-        if let Some(Claim(lease_id)) = conditions.claim.take() {
+        // The command checks the lease again, except in a hub that works as version 0.2.
+        if let Some(Claim(lease_id)) = &conditions.claim {
             let lease = self.lease_of(&self.properties(name).await?).await?;
             lease::check_write(lease.as_ref(), lease_id.as_deref(), stamp.lease_clock)
                 .map_err(BlobError::ContainerLease)?;
         }
         let action = BlobAction::Delete(conditions);
-        self.state.apply(BlobCommand { container: container.id, stamp, action }).await??;
+        match self.state.apply(BlobCommand { container: container.id, stamp, action }).await? {
+            Err(BlobRefusal::Lease(error)) => return Err(BlobError::ContainerLease(error)),
+            outcome => outcome?,
+        };
         self.unswept.lock().insert(self.state.partition_of(name.as_str()));
         self.deleted.notify_one();
         Ok(())

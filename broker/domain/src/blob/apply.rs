@@ -1,7 +1,7 @@
 //! Applies the commands for containers and blobs.
 
 use super::command::{BlobAction, BlobChange, BlobCommand, BlobOutcome, BlobRefusal, Stamp};
-use super::conditions::Conditions;
+use super::conditions::{Conditions, Current};
 use super::content::BlobEntry;
 use super::file::{FileId, FileRecord};
 use super::lease;
@@ -99,10 +99,17 @@ pub fn apply<R: BlobRecords + ?Sized>(
                 put_container(Container { id, etag, modified: stamp.now, metadata }, records)
             })
         }
-        BlobAction::Delete(conditions) => check_container(current, &conditions, stamp).map(|()| {
-            records.delete_container(&id);
-            BlobOutcome::Deleted
-        }),
+        BlobAction::Delete(conditions) => {
+            let lease = records.blob(&id, lease::CONTAINER_BLOB)?.and_then(|blob| blob.lease);
+            let found = current.ok_or(BlobRefusal::ContainerNotFound).and_then(|container| {
+                let current = Current { lease: lease.as_ref(), ..container.current() };
+                conditions.check_write(Some(current), stamp.lease_clock)
+            });
+            found.map(|()| {
+                records.delete_container(&id);
+                BlobOutcome::Deleted
+            })
+        }
         BlobAction::Clear if current.is_some() => Err(BlobRefusal::ContainerExists),
         BlobAction::Clear => Ok(clear_container(&id, records)?),
         BlobAction::Blob { .. } if current.is_none() => Err(BlobRefusal::ContainerNotFound),

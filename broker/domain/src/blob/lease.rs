@@ -3,6 +3,9 @@
 
 use crate::time::UnixMs;
 
+/// The name of the blob that has the lease of its container.
+pub const CONTAINER_BLOB: &str = "";
+
 /// Minimum and maximum duration of a finite lease, in seconds.
 const SECONDS: std::ops::RangeInclusive<u32> = 15..=60;
 /// Maximum break period, in seconds: the time for which a broken lease is still active.

@@ -212,3 +212,15 @@ fn a_container_has_limited_room_and_its_blobs_can_always_shrink() {
     rig.act(BlobAction::Blob { name: "a".into(), change }).unwrap();
     assert_eq!(rig.records.usage[&id], Usage::default());
 }
+
+#[test]
+fn the_deletion_of_a_container_checks_its_lease() {
+    let mut rig = Rig::new();
+    let lease = BlobChange::Lease { action: acquire("l"), conditions: Conditions::default() };
+    for change in [write("e1", "", Conditions::default()), lease] {
+        rig.act(BlobAction::Blob { name: lease::CONTAINER_BLOB.into(), change }).unwrap();
+    }
+    let without_id = Conditions { claim: Some(Claim(None)), ..Conditions::default() };
+    assert!(matches!(rig.act(BlobAction::Delete(without_id)), Err(BlobRefusal::Lease(_))));
+    assert_eq!(rig.act(BlobAction::Delete(with_lease("l"))), Ok(BlobOutcome::Deleted));
+}
