@@ -232,7 +232,7 @@ impl Diagnosis {
         let mut problems: Vec<LogEntry> = problems.cloned().collect();
         problems.drain(..problems.len().saturating_sub(PROBLEMS_SHOWN));
         let unidentified = log.unidentified.unwrap_or_default().pop();
-        Self { connections: connections.unwrap_or_default(), problems, unidentified }
+        Self { connections: connections.unwrap_or_default().connections, problems, unidentified }
     }
 
     /// Adds the lists that are not empty to the JSON of the device.

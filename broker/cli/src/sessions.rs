@@ -1,19 +1,21 @@
 //! `ironhub connection list|disconnect`: the connections of devices and modules.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_api::replies::identities::Connection;
-use ironhub_client::Target;
+use ironhub_client::{RestClient, Target};
+use serde::Serialize;
 
 use super::CommandError;
 use super::cluster::rebalance::{self, RebalanceArgs};
 use super::connection::ConnectionArgs;
+use super::output::note_missing_nodes;
 use super::resource::Listing;
 
 const EXAMPLES: &str = "\
-List all connected devices and modules, or those of one device:
+List all connected devices, modules and accounts, or those of one device:
   ironhub connection list
   ironhub connection list --device dev1 --json
 
@@ -33,7 +35,7 @@ Devices that use HTTPS log in with each request, and are not listed.";
 #[derive(Clone, Debug, Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub enum SessionCommand {
-    /// List connected devices and modules with address, protocol and time
+    /// List connected devices, modules and accounts with address, protocol and time
     #[command(after_help = EXAMPLES)]
     List(ListArgs),
     /// Close the connection of a device or module
@@ -68,16 +70,36 @@ pub struct DisconnectArgs {
     pub connection: ConnectionArgs,
 }
 
-const LISTING: Listing<Connection> = Listing {
+/// A row of the list.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Row {
+    Device(Connection),
+    #[serde(rename_all = "camelCase")]
+    Account {
+        account: String,
+        client_id: String,
+        address: Option<String>,
+    },
+}
+
+const LISTING: Listing<Row> = Listing {
     heading: &["DEVICE", "ADDRESS", "PROTOCOL", "CONNECTED SINCE", "NODE"],
-    row: |connection| {
-        vec![
+    row: |row| match row {
+        Row::Device(connection) => vec![
             identity(connection),
             address(connection),
             connection.protocol.clone().unwrap_or_default(),
             connection.connected_time.iso8601(),
             connection.node.map(|node| node.to_string()).unwrap_or_default(),
-        ]
+        ],
+        Row::Account { account, client_id, address } => vec![
+            format!("account:{account}/{client_id}"),
+            address.clone().unwrap_or_default(),
+            "mqtt".into(),
+            String::new(),
+            String::new(),
+        ],
     },
     empty_hint: Some("No device is connected. Find out why: ironhub device log"),
 };
@@ -86,14 +108,7 @@ const LISTING: Listing<Connection> = Listing {
 pub async fn run(command: &SessionCommand) -> Result<(), CommandError> {
     match command {
         SessionCommand::Rebalance(args) => rebalance::run(args).await,
-        SessionCommand::List(args) => {
-            let mut connections =
-                args.connection.rest()?.connections(args.device.as_deref()).await?;
-            let wanted = args.address.map(|address| address.to_canonical().to_string());
-            connections.retain(|connection| wanted.is_none() || connection.address == wanted);
-            connections.sort_by_cached_key(identity);
-            LISTING.print(&connections, args.json)
-        }
+        SessionCommand::List(args) => list(args).await,
         SessionCommand::Disconnect(DisconnectArgs { id, connection }) => {
             let (device, module) = id.split_once('/').unzip();
             let target = Target { device: device.unwrap_or(id), module };
@@ -103,6 +118,42 @@ pub async fn run(command: &SessionCommand) -> Result<(), CommandError> {
                 eprintln!("{id} is not connected");
             }
             Ok(())
+        }
+    }
+}
+
+async fn list(args: &ListArgs) -> Result<(), CommandError> {
+    let rest = args.connection.rest()?;
+    let mut page = rest.connections(args.device.as_deref()).await?;
+    note_missing_nodes(&page.missing_nodes);
+    page.connections.sort_by_cached_key(identity);
+    let mut rows = Vec::from_iter(page.connections.into_iter().map(Row::Device));
+    if args.device.is_none() && !rest.accounts().await?.is_empty() {
+        rows.extend(list_accounts(&rest).await?);
+    }
+    rows.retain(|row| {
+        let (Row::Device(Connection { address, .. }) | Row::Account { address, .. }) = row;
+        let found = address.as_deref().and_then(|text| {
+            text.parse().ok().or_else(|| text.parse().ok().map(|socket: SocketAddr| socket.ip()))
+        });
+        args.address
+            .is_none_or(|wanted| found.map(|ip| ip.to_canonical()) == Some(wanted.to_canonical()))
+    });
+    LISTING.print(&rows, args.json)
+}
+
+async fn list_accounts(rest: &RestClient) -> Result<Vec<Row>, CommandError> {
+    let mut rows = Vec::new();
+    let mut after = None;
+    loop {
+        let page = rest.topic_sessions(None, after.as_deref()).await?;
+        rows.extend(page.value.into_iter().filter(|it| it.connected).filter_map(|session| {
+            let account = session.owner.strip_prefix("account:")?.to_owned();
+            Some(Row::Account { account, client_id: session.client_id, address: session.address })
+        }));
+        after = page.next;
+        if after.is_none() {
+            return Ok(rows);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use hyper::Method;
 use ironhub_api::replies::diagnostics::{DeviceLogPage, LogLevels};
-use ironhub_api::replies::identities::{Connection, ConnectionPage, DisconnectResult};
+use ironhub_api::replies::identities::{ConnectionPage, DisconnectResult};
 use serde_json::json;
 
 use super::percent::encode;
@@ -29,13 +29,16 @@ impl RestClient {
     }
 
     /// The connections of a device and its modules, or else those of all devices, from all pages.
-    pub async fn connections(&self, device: Option<&str>) -> Result<Vec<Connection>, ClientError> {
+    pub async fn connections(&self, device: Option<&str>) -> Result<ConnectionPage, ClientError> {
         let mut path = format!("{}/connections", device.map(device_path).unwrap_or_default());
-        let mut connections = Vec::new();
+        let mut all = ConnectionPage::default();
         loop {
             let page: ConnectionPage = self.fetch(Call::new(Method::GET, path)).await?;
-            connections.extend(page.connections);
-            let Some(next) = &page.continuation else { return Ok(connections) };
+            all.connections.extend(page.connections);
+            all.missing_nodes.extend(page.missing_nodes);
+            all.missing_nodes.sort_by_key(|missing| missing.node);
+            all.missing_nodes.dedup_by_key(|missing| missing.node);
+            let Some(next) = &page.continuation else { return Ok(all) };
             path = format!("/connections?continuation={}", encode(next));
         }
     }

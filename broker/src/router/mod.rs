@@ -172,23 +172,32 @@ impl Router {
             .prioritize(KeyHash::of(device.as_str()));
     }
 
-    /// Begins to close `count` random connections of devices, so that they move to other nodes, and ends an earlier such call. Returns
+    /// Begins to close `count` random connections of devices and accounts, so that they move to other nodes, and ends an earlier such call. Returns
     /// the number that this node can close.
     pub(crate) fn shed_connections(&self, count: usize, per_second: u32) -> usize {
-        let sessions = self.table.sessions().filter(|session| !session.is_adapter);
-        let mut chosen = Vec::from_iter(sessions.map(|session| Arc::downgrade(&session)));
+        let devices = self.table.sessions().filter(|session| !session.is_adapter).map(|session| {
+            let session = Arc::downgrade(&session);
+            Box::new(move || {
+                let Some(session) = session.upgrade() else { return };
+                if session.is_amqp {
+                    session.sink.close(CloseReason::Rebalanced);
+                }
+                session.stop();
+            }) as Box<dyn FnOnce() + Send>
+        });
+        let accounts = self.channels.list_accounts().into_iter().map(|connection| {
+            let connection = Arc::downgrade(&connection);
+            Box::new(move || connection.upgrade().into_iter().for_each(|found| found.stop())) as _
+        });
+        let mut chosen = Vec::from_iter(devices.chain(accounts));
         chosen.shuffle(&mut rand::rng());
         chosen.truncate(count);
         let count = chosen.len();
         let task = tokio::spawn(async move {
             let mut turns = tokio::time::interval(Duration::from_secs(1) / per_second.max(1));
-            for session in chosen {
+            for close in chosen {
                 turns.tick().await;
-                let Some(session) = session.upgrade() else { continue };
-                if session.is_amqp {
-                    session.sink.close(CloseReason::Rebalanced);
-                }
-                session.stop();
+                close();
             }
         });
         self.shedding.lock().replace(task.abort_handle()).inspect(AbortHandle::abort);

@@ -246,3 +246,7 @@ def test_import_reads_the_output_of_az(hub, tmp_path):
         name = new_id()
         Applicant(hub, name, certificate=Certificate(tmp_path, name, issuer=issuer)).register()
     assert "imported 0, skipped 3" in ironhub(hub, "enrollment", "import", "-", text=json.dumps(groups)).stderr
+
+
+def test_registrations_of_an_unknown_group_are_an_error(hub):
+    assert "not found" in ironhub(hub, "enrollment", "registration", "list", "--group", "mistyped", status=1).stderr

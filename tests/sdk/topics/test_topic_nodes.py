@@ -11,6 +11,7 @@ from chosen_nodes import NUMBERS, ChosenNodesHub
 from three_nodes import leader
 from topic_site import PERSISTENT, numbers_of, topics_of
 from transfers import cli
+from waiting import until
 
 HUB = ChosenNodesHub
 HUB_PARTITIONS = 2
@@ -118,3 +119,13 @@ def test_connections_continue_while_the_partitions_double(hub, site):
         cli(hub, "partition", "double", "--force")
     assert len({session["partition"] for session in site.sessions().values()}) > HUB_PARTITIONS
     site.until_dropped()
+
+
+def test_connections_of_accounts_are_listed_and_spread_and_a_missing_node_is_named(hub, site):
+    clients = [site.connect(f"spread-{number}", node=1) for number in range(60)]
+    assert cli(hub, "connection", "list").stdout.count("account:") == len(clients)
+    until(lambda: "node 1 closes" in cli(hub, "connection", "rebalance").stderr, "a surplus on node 1")
+    until(lambda: cli(hub, "connection", "list").stdout.count("account:") < len(clients), "closed connections")
+    hub.nodes[2].kill()
+    until(lambda: "node 3 did not answer" in hub.at(1).run("connection", "list").stderr, "the missing node")
+    hub.start()

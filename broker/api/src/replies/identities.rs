@@ -129,9 +129,13 @@ impl Credentials {
 }
 
 /// `GET /connections`. Clients also read the connections of one device as a last page.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ConnectionPage {
     pub connections: Vec<Connection>,
+    /// The nodes whose connections can be missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_nodes: Vec<super::MissingNode>,
     /// The token of the next page.
     pub continuation: Option<String>,
 }

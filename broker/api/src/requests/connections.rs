@@ -27,8 +27,10 @@ pub struct ConnectionPage {
     pub connections: Vec<ConnectionView>,
     /// The device after which the next page starts, or `None` at the end of the partition.
     pub last: Option<DeviceId>,
+    /// The nodes that the leader cannot reach. It does not know their connections.
+    pub unreachable: Vec<NodeId>,
 }
-message!(ConnectionPage { 1 connections, 2 last });
+message!(ConnectionPage { 1 connections, 2 last, 3 unreachable });
 
 request! {
     /// Lists the connections of at most `max` devices of a partition, with those of their modules.

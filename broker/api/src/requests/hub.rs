@@ -36,6 +36,8 @@ request! {
     40 PutPolicy {
         /// Empty keys keep their value, and are generated for a new policy.
         1 policy: Policy,
+        /// Fails with `PreconditionFailed` if the policy exists. Version 0.2 ignores it.
+        2 must_be_new: bool,
     } -> (Policy, bool), Change at |_| Place::Hub;
 
     /// Replaces a key of a shared access policy, or swaps its keys.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ironhub_domain::blob::{FileId, FileRecord};
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::document::DocumentKind;
-use ironhub_domain::ids::{DeviceId, IdentityId, PartitionId};
+use ironhub_domain::ids::{DeviceId, IdentityId, NodeId, PartitionId};
 use ironhub_domain::job::{JobId, JobStatistics};
 use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::partition::{EventLog, Stream};
@@ -158,6 +158,10 @@ request! {
     /// Counts the documents of a partition that have this label, or all of their kind if it is empty.
     245 CountDocuments { 1 partition: PartitionId, 2 kind: DocumentKind, 3 label: String } -> u64,
         Repeatable at |request| Place::Partition(request.partition);
+
+    /// Like [`CountDocuments`], from the replica on a node, for a partition without a leader. Fails if the node has none. Since version 0.3.
+    461 CountInReplica { 1 node: NodeId, 2 partition: PartitionId, 3 kind: DocumentKind, 4 label: String } -> u64,
+        Repeatable at |request| Place::Node(request.node);
 
     /// Whether a partition has a device, or a module of the device `modules_of`, whose id equals `text` without letter case and is not `except`.
     246 HasSimilarId { 1 partition: PartitionId, 2 modules_of: Option<DeviceId>, 3 text: String, 4 except: String } -> bool,

@@ -21,7 +21,9 @@ Show feedback as it arrives, until Ctrl-C; the hub collects it for up to 15 s:
   ironhub c2d feedback --follow
 
 Print JSON for a program; stop after the first record:
-  ironhub c2d feedback --follow --json --count 1 | jq -r .statusCode";
+  ironhub c2d feedback --follow --json --count 1 | jq -r .statusCode
+
+Feedback from a partition without a leader comes when it has one again.";
 
 #[derive(Clone, Debug, Args)]
 pub struct FeedbackArgs {

@@ -1,8 +1,8 @@
 //! `ironhub enrollment registration`: the devices that have registered.
 
 use clap::{Args, Subcommand};
-use ironhub_client::Target;
-use ironhub_client::provisioning::Collection::Registrations;
+use ironhub_client::provisioning::Collection::{self, Registrations};
+use ironhub_client::{RestClient, Target};
 use ironhub_domain::provisioning::view::RegistrationView;
 
 use super::print_all;
@@ -59,19 +59,37 @@ const LISTING: Listing<RegistrationView> = Listing {
 pub(super) async fn run(command: &RegistrationCommand) -> Result<(), CommandError> {
     match command {
         RegistrationCommand::List(ListArgs { group, list }) => {
-            print_all(
-                &list.connection.rest()?,
-                Registrations,
-                group.as_deref(),
-                &LISTING,
-                list.json,
-            )
-            .await
+            let rest = list.connection.rest()?;
+            if let Some(group) = group {
+                check_group(&rest, group).await?;
+            }
+            print_all(&rest, Registrations, group.as_deref(), &LISTING, list.json).await
         }
         RegistrationCommand::Show(IdArgs { id, connection }) => {
             print_json(&connection.rest()?.registration(id).await?)
         }
         RegistrationCommand::Delete(args) => delete(args).await,
+    }
+}
+
+/// Registrations outlive their group, so a missing group is an error only if it has left none.
+async fn check_group(rest: &RestClient, group: &str) -> Result<(), CommandError> {
+    let missing = match rest.enrollment(Collection::Groups, group).await {
+        Err(error) if error.is_not_found() => error,
+        found => return Ok(found.map(drop)?),
+    };
+    let mut continuation = None;
+    loop {
+        let (records, next): (Vec<RegistrationView>, _) =
+            rest.provisioning_page(Registrations, Some(group), continuation.as_deref()).await?;
+        if !records.is_empty() {
+            eprintln!("the group {group} was deleted; these are its remaining registrations");
+            return Ok(());
+        }
+        continuation = next;
+        if continuation.is_none() {
+            return Err(missing.into());
+        }
     }
 }
 

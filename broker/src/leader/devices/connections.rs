@@ -26,7 +26,10 @@ impl Devices<'_> {
         let devices = directory.ids_in_use(after, max);
         let views = try_join_all(devices.iter().map(|device| self.connections(device))).await?;
         let last = devices.last().filter(|_| devices.len() == max).cloned();
-        Ok(ConnectionPage { connections: views.concat(), last })
+        let network = &self.leader.state.links.network;
+        let unreachable =
+            network.others().iter().copied().filter(|node| !network.is_connected(*node)).collect();
+        Ok(ConnectionPage { connections: views.concat(), last, unreachable })
     }
 
     pub(in crate::leader) async fn connections(

@@ -168,7 +168,7 @@ answers! { leader:
     ListSenders { partition, by_bytes, max } => leader.devices().list_senders(partition, by_bytes, max).await.map(Json);
     RankSenders { by_bytes, max } => leader.devices().rank_senders(by_bytes, max).await.map(Json);
 
-    PutPolicy { policy } => leader.system_records().set_policy(policy).await;
+    PutPolicy { policy, must_be_new } => leader.system_records().set_policy(policy, must_be_new).await;
     RegeneratePolicyKey { name, key } => leader.system_records().regenerate_policy_key(&name, key).await;
     DeletePolicy { name } => leader.system_records().delete_policy(&name).await;
     PutAuthority { authority, if_match } => leader.system_records().put_authority(authority, if_match).await;
@@ -334,6 +334,9 @@ answers! { leader:
     ReadChildren { partition, scope, after, max } => leader.gateways().children(partition, &scope, after, max, true).await;
     CountDocuments { partition, kind, label } => {
         leader.state.context_at(partition)?.read(|store, id| records::count_documents(store, id, kind, &label))
+    };
+    CountInReplica { partition, kind, label } => {
+        records::count_documents(leader.state.store(), partition, kind, &label).map_err(crate::partition::reader::hub_error)
     };
     HasSimilarId { partition, modules_of, text, except } => {
         let context = leader.state.context_at(partition)?;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
-use ironhub_api::requests::reads::CountDocuments;
+use futures_util::future::{join_all, try_join_all};
+use ironhub_api::requests::reads::{CountDocuments, CountInReplica};
 use ironhub_api::wire::{self, Value};
 use ironhub_domain::HubError;
 use ironhub_domain::document::{Document, DocumentKind};
@@ -12,6 +12,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Command;
 use ironhub_domain::provisioning::{Registration, RegistrationId};
 use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::version::ClusterVersion;
 
 use super::Provisioner;
 use crate::clock;
@@ -21,21 +22,19 @@ use crate::partition::records;
 
 /// Time for which a count of registrations is used again.
 const COUNT_REUSE_TIME: Duration = Duration::from_secs(1);
-/// Time after which the count of a group is forgotten.
-const COUNT_KEPT_TIME: Duration = Duration::from_secs(3600);
 /// The registrations of this many seconds may have been stored since a count: those that were running, and those that began later.
 const COUNT_MARGIN_SECONDS: u64 = 4;
 
 /// The last count of the registrations with one label.
 pub(super) struct RegistrationCount {
     time: Instant,
-    partitions: Vec<u64>,
+    sum: u64,
 }
 
 impl RegistrationCount {
     fn is_far_below(&self, max: u64, per_second: u64) -> bool {
         let margin = COUNT_MARGIN_SECONDS * per_second;
-        self.time.elapsed() < COUNT_REUSE_TIME && self.partitions.iter().sum::<u64>() + margin < max
+        self.time.elapsed() < COUNT_REUSE_TIME && self.sum + margin < max
     }
 }
 
@@ -125,34 +124,44 @@ impl Provisioner<'_> {
 
     /// Whether the hub has `max` registrations: with this label, or with any if it is empty.
     ///
-    /// Asks all partitions, unless the last count was too far below `max` for the rate limit to let the hub reach it. A partition
-    /// without a leader counts as it did the last time, so that the devices of the others can still register.
-    pub(super) async fn has_registrations(self, label: &str, max: u64) -> bool {
+    /// Asks all partitions, unless the last count was too far below `max` for the rate limit to let the hub reach it. Fails if a
+    /// partition cannot be counted.
+    pub(super) async fn has_registrations(self, label: &str, max: u64) -> Result<bool, HubError> {
         let rate = self.leader.facts().settings.load().provisioning.registrations_per_second;
         let rate = u64::from(rate) * self.leader.state.links.nodes().len() as u64;
         let known = &self.leader.state.provisioning.counts;
-        let mut counts = match known.lock().get(label) {
-            Some(last) if last.is_far_below(max, rate) => return false,
-            Some(last) => last.partitions.clone(),
-            None => Vec::new(),
-        };
-        counts.resize(self.leader.partition_count() as usize, 0);
-        let time = Instant::now();
-        let calls = self.leader.device_partitions().map(|partition| {
-            self.leader.try_call(CountDocuments {
-                partition,
-                kind: DocumentKind::Registration,
-                label: label.to_owned(),
-            })
-        });
-        for (count, reply) in counts.iter_mut().zip(join_all(calls).await) {
-            *count = reply.unwrap_or(*count);
+        if known.lock().get(label).is_some_and(|last| last.is_far_below(max, rate)) {
+            return Ok(false);
         }
-        let sum: u64 = counts.iter().sum();
+        let time = Instant::now();
+        let counts = self
+            .leader
+            .device_partitions()
+            .map(|partition| self.count_registrations(partition, label));
+        let sum: u64 = try_join_all(counts).await?.into_iter().sum();
         let mut known = known.lock();
-        known.retain(|_, last| last.time.elapsed() < COUNT_KEPT_TIME);
-        known.insert(label.to_owned(), RegistrationCount { time, partitions: counts });
-        sum >= max
+        known.retain(|_, last| last.time.elapsed() < COUNT_REUSE_TIME);
+        known.insert(label.to_owned(), RegistrationCount { time, sum });
+        Ok(sum >= max)
+    }
+
+    /// Without a leader, a partition gets no registrations. Its remaining replicas then answer, so that the devices of the others
+    /// can still register.
+    async fn count_registrations(
+        self,
+        partition: PartitionId,
+        label: &str,
+    ) -> Result<u64, HubError> {
+        let kind = DocumentKind::Registration;
+        let request = CountDocuments { partition, kind, label: label.to_owned() };
+        let error = match self.leader.try_call(request).await {
+            Err(error) if self.leader.cluster_version() >= ClusterVersion::V0_3 => error,
+            result => return result,
+        };
+        let calls = self.leader.state.links.nodes().into_iter().map(|node| {
+            self.leader.try_call(CountInReplica { node, partition, kind, label: label.to_owned() })
+        });
+        join_all(calls).await.into_iter().flatten().max().ok_or(error)
     }
 
     async fn change_document(
@@ -169,3 +178,6 @@ impl Provisioner<'_> {
         outcome.map(drop)
     }
 }
+
+#[cfg(test)]
+mod tests;

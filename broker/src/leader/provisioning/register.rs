@@ -99,9 +99,9 @@ impl Provisioner<'_> {
         let id = &enrollment.id;
         let joins_group = id.group().is_some()
             && stored.is_none_or(|registration| registration.enrollment != *id);
-        let why = if stored.is_none() && self.has_registrations("", hub_max).await {
+        let why = if stored.is_none() && self.has_registrations("", hub_max).await? {
             format!("the hub has reached its limit of registrations, {hub_max}")
-        } else if joins_group && self.has_registrations(id.share(), group_max).await {
+        } else if joins_group && self.has_registrations(id.share(), group_max).await? {
             format!("{id} has reached its limit of registrations, {group_max}")
         } else {
             return Ok(());

@@ -35,9 +35,16 @@ impl SystemRecords<'_> {
 
     /// Creates or updates a shared access policy. Returns it, and whether it is new. Empty keys keep their value, and
     /// are generated for a new policy. Tokens signed with removed keys are no longer valid, and their sessions end.
-    pub(crate) async fn set_policy(self, policy: Policy) -> Result<(Policy, bool), HubError> {
+    pub(crate) async fn set_policy(
+        self,
+        policy: Policy,
+        must_be_new: bool,
+    ) -> Result<(Policy, bool), HubError> {
         let name = policy.name.clone();
         self.decide_policy(&name, |current| {
+            if must_be_new && current.is_some() {
+                return Err(HubError::PreconditionFailed { current: String::new() });
+            }
             let keys = current.map(|current| current.keys.clone());
             let keys = keys.unwrap_or_else(|| random_values::generate(clock::now()).keys);
             let mut policy = policy.clone();

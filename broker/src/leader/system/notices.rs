@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use ironhub_api::requests::reads::{FindDeletedNotices, ReadNotices};
+use ironhub_api::requests::registry::GetDevice;
 use ironhub_api::requests::steps::DropNotices;
 use ironhub_api::views::NoticeBatch;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{LockToken, Settlement};
 use ironhub_domain::ids::PartitionId;
-use ironhub_domain::notice::NoticeKind;
+use ironhub_domain::notice::{Notice, NoticeKind};
 use ironhub_domain::time::UnixMs;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -68,7 +69,9 @@ impl NoticeQueues {
             self.remove_expired(leader, kind);
         }
         let now = clock::now();
-        while self.remove_deleted(leader, kind, now).await {}
+        while self.remove_deleted(leader, kind, now).await
+            || self.remove_orphaned(leader, kind, now).await
+        {}
         self.lock(kind).next(LockToken(rand::random()), now)
     }
 
@@ -171,6 +174,33 @@ impl NoticeQueues {
             true
         });
         join_all(checks).await.contains(&true)
+    }
+
+    /// The same for feedback that a split has left behind: the deletion of its device has happened in another partition.
+    async fn remove_orphaned(&self, leader: &Leader, kind: NoticeKind, now: UnixMs) -> bool {
+        let moved = Vec::from_iter(self.lock(kind).list_due(now).filter_map(|item| {
+            let Notice::Feedback { identity, generation, .. } = &item.notice else { return None };
+            let place = (item.partition, item.sequence);
+            (leader.state.partition_of(&identity.device) != item.partition)
+                .then(|| (place, identity.device.clone(), generation.clone()))
+        }));
+        let checks = moved.into_iter().map(|(place, device, generation)| async move {
+            match leader.try_call(GetDevice { device }).await {
+                Ok(view) => (view.identity.generation != generation).then_some(place),
+                Err(error) => matches!(error, HubError::DeviceNotFound(_)).then_some(place),
+            }
+        });
+        let orphaned = Vec::from_iter(join_all(checks).await.into_iter().flatten());
+        if orphaned.is_empty() {
+            return false;
+        }
+        let mut queue = self.lock(kind);
+        let (ended, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut queue.ready)
+            .into_iter()
+            .partition(|item| orphaned.contains(&(item.partition, item.sequence)));
+        queue.ready = kept.into();
+        forget(leader, kind, ended);
+        true
     }
 }
 

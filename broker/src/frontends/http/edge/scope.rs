@@ -7,6 +7,7 @@ use ironhub_domain::HubError;
 use ironhub_domain::device::{DeviceIdentity, ModuleIdentity};
 use ironhub_domain::edge::{EDGE_HUB, ScopePosition};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::version::ClusterVersion;
 use ironhub_wire::mqtt::percent;
 use serde_json::{Value, json};
 
@@ -28,8 +29,8 @@ pub(super) async fn page(call: Call<'_>) -> Result<Reply, HttpError> {
     })
     .await?;
     let edge = target(&auth_chain)?;
-    let page = read_page(&gateway, &edge, from.as_deref(), size, call.context).await?;
-    Ok(page_reply(&page, page.next.as_ref().map(ToString::to_string)))
+    let (page, next) = read_page(&gateway, &edge, from.as_deref(), size, call.context).await?;
+    Ok(page_reply(&page, next))
 }
 
 /// `GET …/devicesAndModulesInDeviceScope`. The continuation link is the path of the next request.
@@ -41,12 +42,13 @@ pub(super) async fn own_page(call: Call<'_>) -> Result<Reply, HttpError> {
         .map(|count| count.parse())
         .transpose()
         .map_err(|_| HubError::InvalidArgument("deviceCount must be an integer".into()))?;
-    let page = read_page(&gateway, &gateway.id, from.as_deref(), count, call.context).await?;
-    let link = page.next.as_ref().map(|next| {
+    let (page, next) =
+        read_page(&gateway, &gateway.id, from.as_deref(), count, call.context).await?;
+    let link = next.map(|next| {
         let mut device = String::new();
         let mut token = String::new();
         percent::encode(gateway.id.as_str(), &mut device);
-        percent::encode(&next.to_string(), &mut token);
+        percent::encode(&next, &mut token);
         let count = count.unwrap_or(PAGE_SIZE);
         format!(
             "/devices/{device}/modules/{EDGE_HUB}/devicesAndModulesInDeviceScope\
@@ -56,22 +58,35 @@ pub(super) async fn own_page(call: Call<'_>) -> Result<Reply, HttpError> {
     Ok(page_reply(&page, link))
 }
 
+/// Returns a page and the token of the next one: `PARTITIONS:POSITION`. A split between two pages would repeat the children that it moves.
 async fn read_page(
     gateway: &DeviceIdentity,
     edge: &DeviceId,
     from: Option<&str>,
     size: Option<usize>,
     context: &HttpContext,
-) -> Result<ScopeIdentities, HttpError> {
-    let from = from.filter(|from| !from.is_empty()).map(ScopePosition::parse).transpose()?;
-    let size = size.filter(|size| *size > 0).unwrap_or(PAGE_SIZE);
-    let read = ReadScope {
-        gateway: gateway.clone(),
-        edge: edge.clone(),
-        from: from.unwrap_or_default(),
-        entries_max: size,
-    };
-    Ok(context.router.call(read).await?)
+) -> Result<(ScopeIdentities, Option<String>), HttpError> {
+    let router = &context.router;
+    let from = from.filter(|from| !from.is_empty());
+    // The tokens of version 0.2 have only the position.
+    let (partitions, from) = from
+        .and_then(|token| token.split_once(':'))
+        .and_then(|(count, position)| Some((Some(count.parse::<u32>().ok()?), Some(position))))
+        .unwrap_or((None, from));
+    let from = from.map(ScopePosition::parse).transpose()?.unwrap_or_default();
+    let entries_max = size.filter(|size| *size > 0).unwrap_or(PAGE_SIZE);
+    let read = router.repeat_after_split(|| async {
+        let layout = router.layout();
+        layout.check_token(partitions.unwrap_or(layout.active))?;
+        let (gateway, edge, from) = (gateway.clone(), edge.clone(), from.clone());
+        let page = router.call(ReadScope { gateway, edge, from, entries_max }).await?;
+        let next = page.next.as_ref().map(|next| match router.cluster_version() {
+            version if version < ClusterVersion::V0_3 => next.to_string(),
+            _ => format!("{}:{next}", layout.active),
+        });
+        Ok((page, next))
+    });
+    Ok(read.await?)
 }
 
 /// `POST …/getDeviceAndModuleOnBehalfOf`. The chain begins with the edge device to which the identity connected.

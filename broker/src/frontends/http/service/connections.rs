@@ -1,8 +1,10 @@
 //! The connections of devices and modules [choice: Azure IoT Hub shows only whether a device is connected].
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::identities::{Connection, ConnectionPage, DisconnectResult};
 use ironhub_api::requests::connections::{
     ConnectionView, Disconnect, GetConnections, ListConnections,
@@ -71,6 +73,7 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
     let page = router.repeat_after_split(|| async {
         let mut at = ListPosition::parse(token.as_deref(), true, router)?;
         let mut connections = Vec::new();
+        let mut unreachable = BTreeSet::new();
         while at.has_more()
             && connections.len() < top
             && (address.is_none() || start.elapsed() < SEARCH_TIME)
@@ -84,9 +87,12 @@ async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
                 })
                 .await?;
             connections.extend(page.connections.iter().filter(is_wanted).map(describe));
+            unreachable.extend(page.unreachable);
             at.advance(page.last.as_ref().map(ToString::to_string));
         }
-        Ok(ConnectionPage { connections, continuation: at.to_token() })
+        let missing = |node| MissingNode { node, reason: "it is not connected".into() };
+        let missing_nodes = unreachable.into_iter().map(missing).collect();
+        Ok(ConnectionPage { connections, missing_nodes, continuation: at.to_token() })
     });
     typed_reply(&page.await?)
 }

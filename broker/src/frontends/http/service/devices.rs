@@ -60,12 +60,14 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Operator)
     .doc("Disable a device, and change nothing else", DONE)
     .query(&[("reason", "Text")])
+    .conditional()
     .changes(Subject::Device, "Disabled the device {}"),
     Operation::new("POST", &["devices/{}/enable"], "enable_device", WRITER, |call| {
         Box::pin(set_status(call, DeviceStatus::Enabled))
     })
     .role(Role::Operator)
     .doc("Enable a device, and change nothing else", DONE)
+    .conditional()
     .changes(Subject::Device, "Enabled the device {}"),
 ];
 
@@ -139,6 +141,7 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
 async fn set_status(call: Call<'_>, status: DeviceStatus) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let identity = router.call(GetDevice { device: device_id(call.id())? }).await?.identity;
+    if_match(&call.head.headers)?.unwrap_or(IfMatch::Any).check_tag(&identity.etag)?;
     let mode = PutMode::Update(IfMatch::Tags(vec![identity.etag.clone()]));
     let status_reason = parameter(call.head, "reason");
     let request = DeviceRequest { status, status_reason, ..DeviceRequest::from_device(identity) };

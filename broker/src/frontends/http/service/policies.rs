@@ -5,6 +5,7 @@
 //! {"keyName":"reader","primaryKey":"…","secondaryKey":"…","rights":"RegistryRead, ServiceConnect"}
 //! ```
 
+use http::header::IF_NONE_MATCH;
 use http::request::Parts;
 use ironhub_api::replies::management::{PolicyResource, ResourceList};
 use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
@@ -45,7 +46,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
         .role(Role::Owner)
         .returns(KeysOf::Hub)
         .doc(
-            "Create or update a shared access policy",
+            "Create or update a shared access policy. If-None-Match: * refuses an update",
             &[(200, Json("Policy")), (201, Json("Policy"))],
         )
         .body(Json("Policy"))
@@ -99,7 +100,8 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     if has_keys && call.head.extensions.get::<Visit>().is_some() {
         return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
     }
-    let (policy, is_new) = hub.call(PutPolicy { policy }).await?;
+    let must_be_new = call.head.headers.get(IF_NONE_MATCH).is_some_and(|value| value == "*");
+    let (policy, is_new) = hub.call(PutPolicy { policy, must_be_new }).await?;
     Ok(created_if(is_new, typed_reply(&write(&policy, call.head))?))
 }
 
