@@ -74,6 +74,7 @@ files! {
     "pages/troubles.js",
     "parts/api.js",
     "parts/chart.js",
+    "parts/conflicts.js",
     "parts/controls.js",
     "parts/csv.js",
     "parts/device_state.js",

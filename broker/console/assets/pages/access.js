@@ -1,6 +1,7 @@
 // Permissions: roles for people, and shared access policies for programs.
 
 import { call, countRows, path } from "../parts/api.js";
+import { checkConflicts, patchSettings } from "../parts/conflicts.js";
 import { button, facts, head, section, snippet, table, whenLoaded } from "../parts/controls.js";
 import { confirmDeletion, openForm, questioner } from "../parts/dialog.js";
 import { command, count, sentence } from "../parts/format.js";
@@ -57,7 +58,7 @@ export function access(visit) {
     ),
     section(
       "Shared access policies",
-      button("Create policy…", () => editPolicy(null, policies.data?.value ?? [], refresh), {
+      button("Create policy…", () => editPolicy(null, refresh), {
         command: "ironhub policy create NAME --rights ServiceConnect",
       }),
       h(
@@ -117,8 +118,8 @@ function editProvider(oidc, onDone) {
           )
         : "ironhub hub show",
     run: async (values) => {
-      await call("PATCH", "/settings", { body: { console: { oidc: Object.fromEntries(changes(values)) } } });
-      onDone();
+      const toSettings = (pairs) => Object.fromEntries(pairs.map(([name, value]) => [`console.oidc.${name}`, value]));
+      await patchSettings(toSettings(Object.entries(oidc)), toSettings(changes(values))).finally(onDone);
       return `Saved. People sign in at https://${host}/console.`;
     },
   });
@@ -145,7 +146,7 @@ function policyRow(policy, refresh) {
       h("span.wrap", rights),
       h(
         "div.actions",
-        !isOwner && button("Edit…", () => editPolicy(policy, [], refresh), { style: "small", name: `Edit ${name}` }),
+        !isOwner && button("Edit…", () => editPolicy(policy, refresh), { style: "small", name: `Edit ${name}` }),
         button("Renew key…", () => renewKey(policy), {
           style: "small",
           name: `Renew key of ${name}`,
@@ -168,8 +169,8 @@ async function describeDevices(rights, signal) {
   return `Devices can use this policy: up to ${count(await countRows("connectionState = 'Connected'", signal), "connected device")}.`;
 }
 
-/** @param {any} policy null for a new one @param {any[]} others @param {() => void} refresh */
-function editPolicy(policy, others, refresh) {
+/** @param {any} policy null for a new one @param {() => void} refresh */
+function editPolicy(policy, refresh) {
   const ask = questioner();
   openForm({
     title: policy ? `Edit the policy ${policy.keyName}` : "Create a policy",
@@ -181,15 +182,17 @@ function editPolicy(policy, others, refresh) {
     command: ({ name, rights }) =>
       command("policy create", [name || "NAME"], { rights: rights.join(",") || "RIGHTS", replace: Boolean(policy) }),
     run: async ({ name, rights }, { signal }) => {
-      if (others.some(({ keyName }) => keyName === name)) throw new Error(`The policy ${name} exists already.`);
       if (!rights.length) throw new Error("Choose at least one permission.");
       const lost = policy?.rights
         .split(", ")
         .filter((it) => !rights.includes(it))
         .join(", ");
       if (lost) ask(`All clients of this policy lose ${lost}. ${await describeDevices(lost, signal)}`);
-      await call("PUT", path`/policies/${name}`, { body: { rights: rights.join(", ") } });
-      refresh();
+      const current = (await call("GET", "/policies", { signal })).value.find(({ keyName }) => keyName === name);
+      if (current && !policy) throw new Error(`The policy ${name} exists already.`);
+      checkConflicts({ rights: policy?.rights }, { rights: current?.rights }, { rights });
+      const headers = policy ? {} : { "if-none-match": "*" };
+      await call("PUT", path`/policies/${name}`, { body: { rights: rights.join(", ") }, headers }).finally(refresh);
       return policy
         ? `The policy ${name} is saved.`
         : [

@@ -1,10 +1,12 @@
 // Creates, edits and deletes accounts. No command on the screen contains a password.
 
 import { call, path } from "../parts/api.js";
+import { patchUnchanged } from "../parts/conflicts.js";
 import { button } from "../parts/controls.js";
 import { confirmDeletion, openForm, readLines } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
 import { address, go } from "../parts/state.js";
+import { createPatch } from "../parts/twin.js";
 import { ACTIONS, FILTERS_HINT, readFilters, replaceRule } from "./topic_rules.js";
 import { countSessions } from "./topic_sessions.js";
 
@@ -96,8 +98,9 @@ function editAccount({ name, groups, wideFilters }, refresh) {
         [`wide-filters=${values.wideFilters}`]: true,
       }),
     run: async (values) => {
-      await call("PATCH", path`/accounts/${name}`, { body: { ...values, groups: readLines(values.groups) } });
-      refresh();
+      const shown = { groups, wideFilters };
+      const patch = createPatch(shown, { ...values, groups: readLines(values.groups) }) ?? {};
+      await patchUnchanged(path`/accounts/${name}`, shown, patch).finally(refresh);
       return `The account ${name} is saved.`;
     },
   });

@@ -1,13 +1,13 @@
 // Actions on the selected devices. For more than one device, they become jobs, which the hub runs.
 
-import { call, path } from "../parts/api.js";
+import { call, ifMatch, path } from "../parts/api.js";
 import { button } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
-import { capital, command, count } from "../parts/format.js";
+import { capital, command, count, visible } from "../parts/format.js";
 import { oneOf } from "../parts/search.js";
 import { address, go } from "../parts/state.js";
 import { describeChildren } from "./device_forms.js";
-import { KINDS, createJob } from "./job_forms.js";
+import { KINDS, createJob, enableDevices } from "./job_forms.js";
 
 /** No job disconnects devices, so each one takes a request. */
 const DISCONNECTS_MAX = 50;
@@ -17,7 +17,9 @@ export function bulkButtons({ ids, condition = oneOf(ids), count: total }, onDon
   const start = (/** @type {string} */ kind) => () =>
     ids?.length === 1 && ["disable", "enable"].includes(kind)
       ? changeStatus(kind, ids[0], onDone)
-      : createJob(kind, { condition, count: total });
+      : kind === "enable"
+        ? enableDevices(condition)
+        : createJob(kind, { condition, count: total });
   const reason =
     ids?.length <= DISCONNECTS_MAX
       ? null
@@ -36,17 +38,27 @@ export function bulkButtons({ ids, condition = oneOf(ids), count: total }, onDon
 /** @param {string} kind disable or enable @param {string} id @param {() => void} onDone */
 export function changeStatus(kind, id, onDone) {
   const { text, fields, cutsOff } = KINDS[kind];
+  // The form changes only the device that it has described, so it cannot undo or relabel a later lock-out.
+  let etag = null;
+  const effect = async (/** @type {AbortSignal} */ signal) => {
+    const device = await call("GET", path`/devices/${id}`, { signal });
+    etag = device.etag;
+    const reason = device.statusReason ? `with the reason "${visible(device.statusReason)}"` : "without a reason";
+    const state = device.status === "disabled" ? `It is disabled ${reason}.` : "";
+    return `${state} ${cutsOff ? await describeChildren(id, signal) : ""}`.trim();
+  };
   openForm({
     title: `${capital(kind)} ${id}`,
     text,
-    effect: cutsOff && ((signal) => describeChildren(id, signal)),
+    effect,
     fields,
     submit: `${capital(kind)} 1 device`,
     isDangerous: cutsOff,
     command: ({ reason }) => command(`device ${kind}`, [id], { reason }),
     run: async ({ reason }) => {
-      await call("POST", path`/devices/${id}/${kind}`, { query: { reason } });
-      onDone();
+      if (!etag && !cutsOff)
+        throw new Error("The reason why it is disabled is unknown. Close this form, and try again.");
+      await call("POST", path`/devices/${id}/${kind}`, { query: { reason }, headers: ifMatch(etag) }).finally(onDone);
       return `1 device ${kind}d.`;
     },
   });

@@ -34,7 +34,10 @@ export function connections(visit) {
               { href: address("address", { id: ip }) },
               "Show the earlier connections and refusals of this address",
             )
-          : "Devices that use HTTPS keep no connection.",
+          : [
+              "Devices that use HTTPS keep no connection. ",
+              h("a.link", { href: address("topics", { tab: "sessions" }) }, "Show the connections of accounts"),
+            ],
         h(
           "form.actions",
           { onsubmit },

@@ -1,6 +1,7 @@
 // Endpoints and consumer groups, as the overview and the pages about routing describe them.
 
-import { exchange } from "../parts/api.js";
+import { exchange, path } from "../parts/api.js";
+import { patchUnchanged } from "../parts/conflicts.js";
 import { recordList, state } from "../parts/controls.js";
 import { ago, clock, count, duration, number, visible } from "../parts/format.js";
 import { h } from "../parts/render.js";
@@ -23,6 +24,15 @@ export async function readRouting(signal) {
     (json.endpoints[list] ?? []).map((it) => ({ ...it, type })),
   );
   return { ...json, endpoints: [{ name: BUILT_IN, type: "eventLog" }, ...own], etag: headers.get("etag") };
+}
+
+/** Saves a form. @param {any} endpoint as the form has shown it @param {any} patch */
+export function patchEndpoint(endpoint, patch) {
+  const read = async () => {
+    const { endpoints, etag } = await readRouting();
+    return { json: findNamed(endpoints, endpoint.name) ?? {}, etag };
+  };
+  return patchUnchanged(path`/routing/endpoints/${endpoint.name}`, endpoint, patch, { read });
 }
 
 /** The hub ignores the letter case of these names. @param {string} one @param {string} [other] */

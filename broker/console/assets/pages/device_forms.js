@@ -1,6 +1,7 @@
 // The dialogs about one device.
 
 import { call, countRows, ifMatch, path, readOptional, runQuery } from "../parts/api.js";
+import { patchUnchanged } from "../parts/conflicts.js";
 import { snippet } from "../parts/controls.js";
 import {
   confirmDeletion,
@@ -223,7 +224,7 @@ function describeControlled(controlled, patch) {
     : "";
 }
 
-/** Sends only what the person has changed, so it does not undo the changes of others. @param {any} twin @param {() => void} onDone */
+/** Sends only what the person has changed, unless somebody else has changed the same. @param {any} twin @param {() => void} onDone */
 export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
   const ask = questioner();
   const before = { desired: content(properties.desired), tags: content(tags) };
@@ -262,9 +263,23 @@ export function editTwin({ deviceId, moduleId, tags, properties }, onDone) {
     run: async (values, { signal }) => {
       const { desired, tags } = diff(values);
       if (!desired && !tags) return "Nothing was changed.";
-      if (desired) ask(describeControlled(await readControlled(deviceId, moduleId, signal), desired));
-      await call("PATCH", twinPath(deviceId, moduleId), { body: { tags, properties: desired && { desired } } });
-      onDone();
+      const isEmptied = (/** @type {string} */ name) =>
+        Object.keys(before[name]).length > 0 && !Object.keys(JSON.parse(values[name].trim() || "{}") ?? {}).length;
+      const effects = [
+        isEmptied("desired") && "This deletes all desired properties.",
+        isEmptied("tags") && "This deletes all tags.",
+        desired && describeControlled(await readControlled(deviceId, moduleId, signal), desired),
+      ];
+      ask(effects.filter(Boolean).join(" "));
+      const url = twinPath(deviceId, moduleId);
+      const read = async () => {
+        const twin = await call("GET", url, { signal });
+        return { json: { desired: content(twin.properties.desired), tags: content(twin.tags) }, etag: twin.etag };
+      };
+      const body = { tags, properties: desired && { desired } };
+      await patchUnchanged(url, before, { ...(desired && { desired }), ...(tags && { tags }) }, { body, read }).finally(
+        onDone,
+      );
       return "The twin is saved.";
     },
   });

@@ -5,7 +5,7 @@ import { failure, snippet } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
 import { command } from "../parts/format.js";
 import { h } from "../parts/render.js";
-import { findNamed, isSame, listDeadLetterChoices, readRouting } from "./destinations.js";
+import { findNamed, isSame, listDeadLetterChoices, patchEndpoint, readRouting } from "./destinations.js";
 import { runTest } from "./endpoint_actions.js";
 import { editPostgres, postgresChanges, postgresFields, postgresOptions } from "./postgres_forms.js";
 
@@ -252,9 +252,7 @@ export function editEndpoint(routing, endpoint, refresh) {
     run: async (values) => {
       const body = buildPatch(endpoint, values);
       if (!Object.keys(body).length) return "Nothing has changed.";
-      await saveWithLog(name, values.deadLetters, () =>
-        call("PATCH", path`/routing/endpoints/${name}`, { body }),
-      ).finally(refresh);
+      await saveWithLog(name, values.deadLetters, () => patchEndpoint(endpoint, body)).finally(refresh);
       return `The endpoint ${name} is saved.`;
     },
   });

@@ -225,6 +225,7 @@ export async function showKeys(kind, id) {
 
 /** @param {() => void} refresh */
 export function linkHub(refresh) {
+  const ask = questioner();
   openForm({
     title: "Link a hub",
     text: "Devices can then be assigned to it. It may be another Ironhub, or a hub in Azure.",
@@ -250,6 +251,9 @@ export function linkHub(refresh) {
     run: async ({ connectionString, weight }) => {
       const host = connectionString.match(/(?:^|;)HostName=([^;]+)/)?.[1];
       if (!host) throw new Error("The connection string must contain HostName=.");
+      const linked = await call("GET", "/provisioning/linkedHubs");
+      if (linked.some(({ hostName }) => hostName === host.toLowerCase()))
+        ask(`The hub ${host} is linked already. This replaces its connection string and its weight.`);
       await call("PUT", path`/provisioning/linkedHubs/${host}`, {
         body: { connectionString, weight: Number(weight) },
         seconds: 60,

@@ -1,12 +1,12 @@
 // The dialogs that start, repeat and cancel jobs.
 
-import { call, path } from "../parts/api.js";
+import { call, path, runQuery } from "../parts/api.js";
 import { openForm, questioner, readJson } from "../parts/dialog.js";
-import { command, count } from "../parts/format.js";
-import { address, go, now } from "../parts/state.js";
+import { command, count, visible } from "../parts/format.js";
+import { literal } from "../parts/search.js";
+import { address, announce, go, now } from "../parts/state.js";
 import { describeAllChildren } from "./device_forms.js";
-import { describeJob } from "./rollout_effects.js";
-import { checkSyntax } from "./rollout_effects.js";
+import { checkSyntax, describeJob, readTarget } from "./rollout_effects.js";
 
 /** @typedef {import("../parts/dialog.js").Field} Field */
 
@@ -69,6 +69,8 @@ const START = {
   type: "datetime-local",
   hint: "Optional, in your time zone. The job takes the devices that match when it starts.",
 };
+/** The most reasons that the form for enabling devices offers. */
+const REASONS_MAX = 20;
 const WHERE = {
   name: "condition",
   label: "Devices",
@@ -86,7 +88,6 @@ export function createJob(kind, target) {
   const { verb, text, fields, cutsOff, action } = KINDS[kind];
   const ask = questioner();
   const title = `${verb} ${target ? count(target.count, "device") : "many devices"}`;
-  const toUtc = (/** @type {string} */ start) => new Date(start).toJSON() ?? undefined;
   // The search may be old, so the devices are counted again.
   const effect = async (/** @type {AbortSignal} */ signal) =>
     `${await describeJob(target.condition, signal)} ${await describeAllChildren(target.condition, signal)}`;
@@ -109,8 +110,7 @@ export function createJob(kind, target) {
     run: async ({ condition = target.condition, start, ...values }, { signal }) => {
       const content = action?.(values) ?? { statusReason: values.reason };
       if (kind === "delete" && values.confirmation.trim() !== "delete") throw new Error("The word must be `delete`.");
-      // The hub would start at once, which nobody wants who has mistyped a date.
-      if (Date.parse(start) < now()) throw new Error("The start must be in the future. Leave it empty to start now.");
+      checkStart(start);
       if (!target) {
         checkSyntax(condition);
         ask(await describeJob(condition, signal));
@@ -118,6 +118,57 @@ export function createJob(kind, target) {
       return startJob(kind, { queryCondition: condition, startTime: toUtc(start), ...content });
     },
   });
+}
+
+/** The job selects the devices by the reasons that the person has seen, so it readmits no others. @param {string} text a condition */
+export async function enableDevices(text) {
+  const disabled = `(${readTarget(text).condition}) AND status = 'disabled'`;
+  const query = `SELECT statusReason, COUNT() AS n FROM devices WHERE ${disabled} GROUP BY statusReason`;
+  const { rows } = await runQuery(query, {});
+  if (!rows.length) return announce("None of these devices is disabled.");
+  const groups = rows.sort((a, b) => b.n - a.n).slice(0, REASONS_MAX);
+  const select = (/** @type {string[]} */ chosen) => {
+    const reasons = chosen.map((index) => groups[index].statusReason);
+    const parts = reasons.map((it) => (it == null ? "IS_NULL(statusReason)" : `statusReason = ${literal(it)}`));
+    return `${disabled} AND (${parts.join(" OR ") || "false"})`;
+  };
+  const describe = ({ statusReason, n }) =>
+    `${statusReason ? visible(statusReason) : "No reason"}: ${count(n, "device")}`;
+  openForm({
+    title: "Enable devices",
+    text: [KINDS.enable.text, " Devices that are disabled for another reason stay disabled."],
+    fields: [
+      {
+        name: "reasons",
+        label: "Disabled for the reason",
+        type: "checkboxes",
+        options: Object.fromEntries(groups.map((group, index) => [index, describe(group)])),
+        value: groups.length === 1 ? ["0"] : [],
+      },
+      START,
+    ],
+    submit: ({ reasons }) =>
+      `Enable ${count(
+        reasons.reduce((sum, index) => sum + groups[index].n, 0),
+        "device",
+      )}`,
+    command: ({ reasons, start }) => command("job create enable", [], { where: select(reasons), start: toUtc(start) }),
+    run: async ({ reasons, start }) => {
+      if (!reasons.length) throw new Error("Choose at least one reason.");
+      checkStart(start);
+      return startJob("enable", { queryCondition: select(reasons), startTime: toUtc(start) });
+    },
+  });
+}
+
+/** @param {string} start */
+function toUtc(start) {
+  return new Date(start).toJSON() ?? undefined;
+}
+
+/** The hub would start at once, which nobody wants who has mistyped a date. @param {string} start */
+function checkStart(start) {
+  if (Date.parse(start) < now()) throw new Error("The start must be in the future. Leave it empty to start now.");
 }
 
 /** @param {string} kind @param {any} content */

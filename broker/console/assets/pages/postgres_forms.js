@@ -1,9 +1,8 @@
 // The fields of a PostgreSQL endpoint, and the form that edits one.
 
-import { call, path } from "../parts/api.js";
 import { openForm } from "../parts/dialog.js";
 import { command } from "../parts/format.js";
-import { findNamed, listDeadLetterChoices } from "./destinations.js";
+import { findNamed, listDeadLetterChoices, patchEndpoint } from "./destinations.js";
 import { runTest } from "./endpoint_actions.js";
 
 export const BODY_FORMATS = { auto: "JSON as jsonb, all others as bytes", bytes: "Always as bytes" };
@@ -81,7 +80,7 @@ export function editPostgres(routing, endpoint, refresh) {
     run: async (values) => {
       const body = postgresChanges(values, endpoint);
       if (!Object.keys(body).length) return "Nothing has changed.";
-      await call("PATCH", path`/routing/endpoints/${name}`, { body }).finally(refresh);
+      await patchEndpoint(endpoint, body).finally(refresh);
       return `The endpoint ${name} is saved.`;
     },
   });

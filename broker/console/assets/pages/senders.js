@@ -1,11 +1,13 @@
 // Which devices send most, and which are at their limit?
 
 import { call } from "../parts/api.js";
+import { patchSettings } from "../parts/conflicts.js";
 import { button, facts, recordList, section, segmented, state, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
 import { bytes, command, number } from "../parts/format.js";
 import { h } from "../parts/render.js";
 import { address, hasRole } from "../parts/state.js";
+import { createPatch } from "../parts/twin.js";
 
 const SENDERS_MAX = 25;
 /** The hub compares all active devices for each request. */
@@ -97,8 +99,8 @@ function setLimit(messages, size, refresh) {
         Object.entries(toSettings(values)).map((pair) => pair.join("=")),
       ),
     run: async (values) => {
-      await call("PATCH", "/settings", { body: toSettings(values) });
-      refresh();
+      const shown = toSettings({ messages, size });
+      await patchSettings(shown, createPatch(shown, toSettings(values)) ?? {}).finally(refresh);
       return "The limit is saved.";
     },
   });

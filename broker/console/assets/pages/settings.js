@@ -1,6 +1,7 @@
 // The settings of the hub. The page shows one group, or the results of a search in all groups.
 
 import { call } from "../parts/api.js";
+import { patchSettings } from "../parts/conflicts.js";
 import { button, currentTab, head, section, segmented, tabs, whenLoaded } from "../parts/controls.js";
 import { openForm } from "../parts/dialog.js";
 import { bytes, capital, command, count, hasWords, number, word } from "../parts/format.js";
@@ -161,8 +162,8 @@ function change(setting, refresh) {
     submit: "Save",
     command: ({ value }) => command("hub set", [`${key}=${value.trim() || "default"}`]),
     run: ({ value }) =>
-      call("PATCH", "/settings", { body: { [key]: value.trim() || null }, seconds: 300 })
-        .then(refresh)
+      patchSettings({ [key]: current }, { [key]: value.trim() || null }, 300)
+        .finally(refresh)
         .then(() => `${key} is saved.`),
   });
 }

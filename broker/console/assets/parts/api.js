@@ -74,6 +74,11 @@ export async function exchange(
   }
   const json = parseOrNull(text, keepsNumbers ? keepNumber : undefined);
   if (response.status === 401 && url !== "/console/session") dispatchEvent(new Event("unauthorized"));
+  if (response.status === 412 && request.headers.has("if-match"))
+    throw new ApiError(
+      412,
+      "Somebody has changed this in the meantime. Nothing was saved. Close this form, and try again.",
+    );
   if (!response.ok) throw new ApiError(response.status, readError(json) ?? `The hub answers ${response.status}.`);
   return { json, headers: response.headers };
 }

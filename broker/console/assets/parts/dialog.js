@@ -45,7 +45,7 @@ export function openDialog(name, view, style = "") {
  * @param {any} [form.text]
  * @param {(signal: AbortSignal) => Promise<string>} [form.effect] counts what the form changes; it cannot be submitted before
  * @param {Field[]} [form.fields]
- * @param {string} form.submit
+ * @param {string | ((values: any) => string)} form.submit
  * @param {boolean} [form.isDangerous]
  * @param {(values: any, signal: AbortSignal) => Promise<any>} [form.test] tries the values without saving them, and returns a view
  * @param {(values: any) => string} form.command
@@ -111,7 +111,7 @@ export function openForm({ title, text, effect, fields = [], submit, isDangerous
         class: isDangerous ? "danger" : "primary",
         autofocus: !isDangerous && !fields.length,
       },
-      submit,
+      typeof submit === "string" ? submit : submit(values),
     );
     return h(
       "form.form",

@@ -25,12 +25,14 @@ export function pagedList(visit, method, url) {
 export function continuedList(visit, url, member, query, seconds) {
   const read = async ({ size, next, signal }) => {
     const rows = [];
+    const missing = new Map();
     do {
       const page = await call("GET", url, { query: { ...query, top: size - rows.length, continuation: next }, signal });
       rows.push(...page[member]);
+      page.missingNodes?.forEach((it) => missing.set(it.node, it));
       next = page.continuation;
     } while (next && rows.length < size);
-    return { rows, next };
+    return { rows, next, missingNodes: [...missing.values()] };
   };
   return pagedRows(visit, read, seconds);
 }

@@ -40,13 +40,17 @@ export function compareProperties({ properties }) {
   return rows.sort((a, b) => Number(b.differs) - Number(a.differs));
 }
 
+/** Whether two paths are equal, or one is below the other. @param {string} path @param {string} other */
+export function overlaps(path, other) {
+  return `${path}.`.startsWith(`${other}.`) || other.startsWith(`${path}.`);
+}
+
 /** The rollouts that set a property, or one above or below it. @param {Record<string, string>} controlled by path @param {string} path */
 export function findRollouts(controlled, path) {
-  const overlaps = (/** @type {string} */ other) => `${path}.`.startsWith(`${other}.`) || other.startsWith(`${path}.`);
   return [
     ...new Set(
       Object.keys(controlled)
-        .filter(overlaps)
+        .filter((other) => overlaps(path, other))
         .map((other) => controlled[other]),
     ),
   ];
