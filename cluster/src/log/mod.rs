@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 
 pub use self::disk::{Disk, DiskFile, FileDisk};
-pub use self::segment::{LogOptions, SegmentLog};
+pub use self::segment::{LogOptions, LogScan, SegmentLog, WriteMark};
 use crate::machine::{GroupId, ReplicaId};
 
 /// The type of a log entry.

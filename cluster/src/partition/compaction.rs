@@ -155,7 +155,10 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         if self.defects().has(Defect::CompactAhead) {
             index = self.raft.raft.raft_log.applied;
         }
-        if self.fetching.is_some() || index <= self.raft.store().start().index {
+        if self.shared.config.keeps_log
+            || self.fetching.is_some()
+            || index <= self.raft.store().start().index
+        {
             return Ok(None);
         }
         self.raft.mut_store().compact(index)?;

@@ -61,6 +61,8 @@ pub struct EngineConfig {
     pub flush_ticks: u64,
     /// Newest bytes of the log on disk that are kept for lagging followers. Groups with only one replica keep none.
     pub log_bytes_kept: u64,
+    /// The log is never compacted.
+    pub keeps_log: bool,
     /// Deliberate defects; none outside tests.
     pub defects: Defects,
 }
@@ -81,6 +83,7 @@ impl EngineConfig {
             flush_bytes: FLUSH_BYTES,
             flush_ticks: FLUSH_TICKS,
             log_bytes_kept: LOG_BYTES_KEPT,
+            keeps_log: false,
             defects: Defects::default(),
         }
     }

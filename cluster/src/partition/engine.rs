@@ -91,6 +91,8 @@ pub struct Engine<M: StateMachine, P, D> {
     pub(super) log: LogPosition,
     /// The disk was rolled back, and some replicas on it are not replaced yet.
     pub(super) is_rolled_back: bool,
+    /// Some replicas have continued after the rollback. The position that a peer knows, from which this node then continues.
+    pub(super) resumed_position: Option<LogPosition>,
     /// The list of the rolled-back replicas is not stored yet.
     pub(super) must_store_rollback: bool,
     /// The stored list of rolled-back replicas, as it was read at the start.
@@ -135,6 +137,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             written,
             log: LogPosition::default(),
             is_rolled_back: false,
+            resumed_position: None,
             must_store_rollback: false,
             rolled_back_replicas: HashMap::new(),
             // The first messages make the transport connect before the first election.
@@ -334,6 +337,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 self.written = self.shared.log.writes();
                 if self.log.writes > 0 {
                     self.log.writes = self.written;
+                }
+                if in_flight.request.flush_state_first {
+                    self.resume_after_rollback();
                 }
                 for (slot, replica) in in_flight.replicas {
                     self.with(slot, |group, out| {

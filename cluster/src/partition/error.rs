@@ -76,6 +76,14 @@ pub enum ReplicaError {
     /// The disk of the node was rolled back to a copy that lacks votes or entries that the replica had acknowledged.
     #[error("the data directory was set back to an older copy, which lacks confirmed writes")]
     RolledBack,
+    /// The group has continued without entries that this replica has committed, because another replica has forgotten them.
+    #[error(
+        "log entry {index} contradicts the leader: a node has returned with an old disk, and acknowledged writes are lost"
+    )]
+    Diverged {
+        /// An index at which the logs differ.
+        index: u64,
+    },
     /// A committed command that this version does not know. The replica continues after an upgrade.
     #[error(
         "log entry {index} has a command that this version of Ironhub does not know ({message}); upgrade this node"
@@ -120,6 +128,7 @@ impl ReplicaError {
     pub fn needs_replacement(&self) -> bool {
         match self {
             Self::Log(_) | Self::Storage(_) | Self::Inconsistent(_) | Self::RolledBack => true,
+            Self::Diverged { .. } => true,
             Self::UnknownCommand { .. } | Self::NewerCommands { .. } => false,
             Self::ObsoleteFormat { .. } | Self::Raft(_) | Self::Panicked(_) => false,
         }

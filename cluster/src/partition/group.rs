@@ -17,6 +17,7 @@ use super::apply::Batch;
 use super::barriers::Barriers;
 use super::config::EngineConfig;
 use super::defect::{Defect, Defects};
+use super::divergence::Stamp;
 use super::error::{Fault, ProposeError, ReplicaError};
 use super::fetching::Fetching;
 use super::leader_transfer::LeaderTransfer;
@@ -37,7 +38,7 @@ use super::stagnation::Stagnation;
 use super::tail::{ReadBudget, TailStorage};
 use super::views::ViewRequests;
 use crate::log::LogStore;
-use crate::machine::{GroupId, ReplicaId, StateMachine};
+use crate::machine::{GroupId, NodeId, ReplicaId, StateMachine};
 use crate::storage::StateStore;
 
 /// The parts that all groups of a node share.
@@ -81,6 +82,12 @@ pub(crate) struct Group<M: StateMachine, P, D> {
     pub(super) members_index: u64,
     /// Index of the last committed entry that Raft has delivered.
     pub(super) committed: u64,
+    /// The stamp of the last committed entry, as it was last sent.
+    pub(super) commit_stamp: Option<Stamp>,
+    /// The last index of the log when this replica was opened.
+    pub(super) opened_index: u64,
+    /// The first leader with which it has committed a later entry; see [`rollback`](super::rollback).
+    pub(super) continued_with: Option<NodeId>,
     /// On the leader: the highest commit index that was sent to each follower.
     pub(super) announced: BTreeMap<u64, u64>,
     /// A batch that could not be written because the disk is full. It is retried with each tick.
@@ -144,6 +151,9 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
             member_waiter: None,
             persistence,
             committed: plan.applied.index,
+            commit_stamp: None,
+            opened_index: plan.last_index,
+            continued_with: None,
             announced: BTreeMap::new(),
             members: Arc::new(Membership::of(&plan.applied.members)),
             members_index: plan.applied.index,

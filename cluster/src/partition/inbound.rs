@@ -8,6 +8,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::defect::Defect;
 use super::engine::Engine;
+use super::error::ReplicaError;
 use super::fetching::Fetching;
 use super::group::Group;
 use super::limits::SNAPSHOT_OFFER_TICKS;
@@ -30,7 +31,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             if sender.hub == self.shared.config.hub && sender.node != self.shared.config.node {
                 // Two nodes with rolled-back disks ignore each other's messages, but must still learn of the rollback.
                 for message in messages.iter().filter(|message| message.group == NODES) {
-                    self.on_position_message(&message.payload);
+                    self.on_position_message(sender.node, &message.payload);
                 }
                 if messages.iter().any(|message| message.group != NODES) {
                     self.send_position(sender.node);
@@ -40,7 +41,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         }
         for message in messages {
             if message.group == NODES {
-                self.on_position_message(&message.payload);
+                self.on_position_message(sender.node, &message.payload);
                 continue;
             }
             let refuses_lead = self.report.reluctant;
@@ -51,7 +52,7 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                     if message.kind == MessageKind::Commit {
                         group.on_commit_message(sender.node, &message.payload);
                     } else {
-                        group.step(sender.node, &message.payload, refuses_lead);
+                        group.step(sender.node, &message.payload, refuses_lead)?;
                     }
                     Ok(())
                 });
@@ -72,10 +73,15 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
 
 impl<M: StateMachine, P, D> Group<M, P, D> {
     /// Passes a message to Raft. With `refuses_lead`, the replica ignores a request to take over the leadership.
-    pub(crate) fn step(&mut self, from: NodeId, payload: &[u8], refuses_lead: bool) {
+    pub(crate) fn step(
+        &mut self,
+        from: NodeId,
+        payload: &[u8],
+        refuses_lead: bool,
+    ) -> Result<(), ReplicaError> {
         let Ok(mut message) = Message::decode(payload) else {
             tracing::warn!(partition = %self.id, from = from.0, "cannot decode a message");
-            return;
+            return Ok(());
         };
         if message.get_msg_type() == MessageType::MsgHeartbeat
             && self.defects().has(Defect::CommitUnmatched)
@@ -84,8 +90,15 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
         }
         if let Err(why) = self.check(from, &message) {
             tracing::debug!(partition = %self.id, from = from.0, kind = ?message.msg_type, "message ignored: {why}");
-            return;
+            self.refute_acknowledgement(&message);
+        } else if self.compare_history(&message)? {
+            self.step_checked(message, refuses_lead);
         }
+        Ok(())
+    }
+
+    fn step_checked(&mut self, message: Message, refuses_lead: bool) {
+        let from = ReplicaId(message.from).node();
         match message.get_msg_type() {
             MessageType::MsgSnapshot if !self.is_offer_unnecessary(&message) => {
                 // If a snapshot was just installed, the leader made this offer before it learned of that.

@@ -26,6 +26,7 @@ mod config;
 mod damage;
 mod defect;
 mod disk_speed;
+mod divergence;
 mod driver;
 mod engine;
 mod error;
@@ -71,7 +72,7 @@ pub use output::{
     FetchRequest, FetchResult, GroupStatus, Leadership, Output, WriteRequest, WriteToken,
 };
 pub use poll_schedule::{PollSchedule, WorkTurn};
-pub use recovery::ORPHAN_TERM_GAP;
+pub use recovery::{ORPHAN_TERM_GAP, StateFit};
 pub use rollback::LogPosition;
 pub use snapshot::{IncomingMoves, SnapshotConfig, SnapshotOutput, Snapshots};
 pub use ticks::until_aligned;

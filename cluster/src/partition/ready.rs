@@ -68,6 +68,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
                     self.skipped_to = last.index;
                 }
                 self.committed = self.committed.max(last.index);
+                self.note_continuation(last.index, last.term);
             }
             self.has_just_persisted = false;
 
@@ -121,6 +122,7 @@ impl<M: StateMachine, P, D> Group<M, P, D> {
     fn send(&mut self, mut messages: Vec<Message>, out: &mut Output<M::Outcome, P, D>) {
         for message in &mut messages {
             self.hold_commit(message);
+            self.stamp(message);
             if self.defects().has(Defect::CommitUnmatched)
                 && message.get_msg_type() == MessageType::MsgHeartbeat
             {

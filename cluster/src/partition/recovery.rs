@@ -6,6 +6,7 @@ use super::error::ReplicaError;
 use super::record::Applied;
 use crate::log::{GroupLog, HardState, LogStart, LogStore};
 use crate::machine::{GroupId, ReplicaId};
+use crate::storage::StateView;
 
 /// Index and term at which every group is bootstrapped. The initial configuration is not in the log, so a new replica
 /// must get a snapshot. If the log started at index 1, Raft would send it the log instead.
@@ -79,6 +80,31 @@ impl Plan {
         hard_state.commit = applied.index;
         let last_index = start.index;
         Self { applied, hard_state, stored_commit: 0, start, last_index, resets_log: true }
+    }
+}
+
+/// How the stored state of a group relates to its log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateFit {
+    /// The log has all entries after the state.
+    Continues,
+    /// The log begins after the state, so it cannot apply the entries in between again.
+    Behind,
+    /// The log ends before the state. Unless a snapshot has replaced the state, the end of the log is lost.
+    Ahead,
+    /// The state is missing or cannot be read.
+    Missing,
+}
+
+impl StateFit {
+    /// Compares the two without changing them.
+    pub fn of(group: GroupId, log: &GroupLog, state: &dyn StateView) -> Self {
+        match Applied::load_from(group, state) {
+            Ok(Some(applied)) if applied.index < log.start.index => Self::Behind,
+            Ok(Some(applied)) if applied.index > log.last_index => Self::Ahead,
+            Ok(Some(_)) => Self::Continues,
+            Ok(None) | Err(_) => Self::Missing,
+        }
     }
 }
 

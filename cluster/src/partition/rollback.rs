@@ -8,6 +8,10 @@
 //!
 //! Meanwhile the node keeps writing its log, so its position may pass the one that the others know. Therefore it stores
 //! the list of its rolled-back replicas before its next log write, and does not open them after a restart.
+//!
+//! If the witness was down, a replica may have continued with a majority that knew nothing of the rollback. It keeps running,
+//! because it has all of that majority's history, and the group may need its vote. The node then reports the position that the
+//! witness knows. [`divergence`](super::divergence) stops the replicas of the witness if they have another history.
 
 use std::collections::HashMap;
 use std::ops::ControlFlow;
@@ -18,7 +22,8 @@ use prost::Message as _;
 use super::defect::Defect;
 use super::engine::Engine;
 use super::error::ReplicaError;
-use super::limits::POSITION_MESSAGE_TICKS;
+use super::group::Group;
+use super::limits::{HEARTBEAT_TICKS, POSITION_MESSAGE_TICKS};
 use super::peers::Peers;
 use super::replicas::{Replica, Slot};
 use super::transport::{MessageKind, PeerMessage};
@@ -145,11 +150,26 @@ impl<M: StateMachine, P, D> Slot<M, P, D> {
     }
 }
 
+impl<M: StateMachine, P, D> Group<M, P, D> {
+    /// Called with each new last committed entry.
+    pub(super) fn note_continuation(&mut self, index: u64, term: u64) {
+        // The only voter needs no majority. Its learner may have the lost writes, so the operator must decide.
+        if self.continued_with.is_none()
+            && index > self.opened_index
+            && term == self.raft.raft.term
+            && !self.members.is_alone(self.replica)
+        {
+            self.continued_with = self.leader();
+        }
+    }
+}
+
 impl<M: StateMachine, P, D> Engine<M, P, D> {
     /// Updates the log position of this node, and regularly sends the peers theirs. Called at the start and with each
     /// tick.
     pub(super) fn update_position(&mut self) {
         if self.is_rolled_back
+            && self.resumed_position.is_none()
             && self.removals.is_empty()
             && !self.slots.iter().any(Slot::needs_replacement)
         {
@@ -200,8 +220,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         self.out.messages.push((node, message));
     }
 
-    /// Handles the position that a peer knows of this node's log. If the disk is older, stops all replicas.
-    pub(super) fn on_position_message(&mut self, payload: &[u8]) {
+    /// Handles the position that a peer knows of this node's log. If the disk is older, stops all replicas that have not
+    /// continued without this witness.
+    pub(super) fn on_position_message(&mut self, witness: NodeId, payload: &[u8]) {
         let Ok(known) = proto::LogPosition::decode(payload) else { return };
         let own = self.shared.config.incarnation;
         // The same rule by which the others ignore this node.
@@ -222,6 +243,13 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
         );
         self.must_store_rollback = true;
         for slot in 0..self.slots.len() {
+            // A witness that answers at once has been running, so the others have not continued without its writes.
+            let late = self.at(slot).filter(|group| group.ticks >= HEARTBEAT_TICKS as u64);
+            let leader = late.and_then(|group| group.continued_with);
+            if known.incarnation == own && leader.is_some_and(|leader| leader != witness) {
+                self.resumed_position = Some(known.into());
+                continue;
+            }
             self.with(slot, |_, _| Err::<(), _>(ReplicaError::RolledBack.into()));
             // Replicas that wait for an upgrade have old data, too.
             if let Replica::Failed { replica, error } = &self.slots[slot].replica
@@ -229,6 +257,16 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
             {
                 self.fail_replica(slot, *replica, ReplicaError::RolledBack);
             }
+        }
+    }
+
+    /// Makes the witness accept this node again, if some replicas have continued. Called after a flush of the state, because the
+    /// other replicas must remain stopped after a crash.
+    pub(super) fn resume_after_rollback(&mut self) {
+        if let Some(known) = self.resumed_position.take_if(|_| !self.must_store_rollback) {
+            self.is_rolled_back = false;
+            self.log.serial = self.log.serial.max(known.serial);
+            self.log.start = known.writes;
         }
     }
 

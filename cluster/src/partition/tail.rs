@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState as RaftHardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
-use super::limits::LOG_READ_BYTES_MIN;
+use super::limits::{LOG_READ_BYTES_MAX, LOG_READ_BYTES_MIN};
 use crate::log::{EntryKind, HardState, LogEntry, LogError, LogStart, LogStore};
 use crate::machine::GroupId;
 
@@ -178,6 +178,20 @@ impl TailStorage {
         Ok(entries)
     }
 
+    /// The entries `low..high` without their data. Before a campaign, Raft asks for all unapplied entries at once, which after a
+    /// crash can be larger than the memory.
+    fn read_headers(&self, mut low: u64, high: u64) -> Result<Vec<Entry>, LogError> {
+        let mut headers = Vec::new();
+        while low < high {
+            let entries = self.read(low, high, LOG_READ_BYTES_MAX)?;
+            let last =
+                entries.last().ok_or(LogError::Unavailable { group: self.group, index: low });
+            low = last?.index + 1;
+            headers.extend(entries.iter().map(without_data));
+        }
+        Ok(headers)
+    }
+
     /// The first index that is in memory.
     fn tail_first(&self) -> u64 {
         self.tail.front().map_or(self.last_index + 1, |entry| entry.index)
@@ -233,6 +247,12 @@ impl Storage for TailStorage {
             let from = (low - self.tail_first()) as usize;
             let wanted = self.tail.iter().skip(from).take_while(|entry| entry.index < high);
             return Ok(wanted.map(without_data).collect());
+        }
+        if !is_for_follower && bytes_max == u64::MAX {
+            return self.read_headers(low, high).map_err(|error| match error {
+                LogError::Compacted { .. } => raft::Error::Store(StorageError::Compacted),
+                error => self.record_failure(error),
+            });
         }
         let reads_disk = is_for_follower && low < self.tail_first();
         let budget = self.budget.load(Ordering::Relaxed);
@@ -332,11 +352,11 @@ pub(crate) fn from_raft(entry: Entry) -> LogEntry {
 mod tests {
     use super::*;
     use crate::log::{GroupWrite, LogOptions, LogWrite, SegmentLog};
-    use crate::partition::limits::{APPEND_BYTES_MAX, LOG_READ_BYTES_MAX};
+    use crate::partition::limits::APPEND_BYTES_MAX;
     use crate::testing::SimDisk;
 
-    /// Returns how many entries of this size one poll reads from the disk for a follower.
-    fn count_read_entries(bytes: usize, stored: u64) -> u64 {
+    /// A log whose entries have this size, and are only on the disk.
+    fn create_storage(bytes: usize, stored: u64) -> TailStorage {
         let (group, data) = (GroupId(1), bytes::Bytes::from(vec![7; bytes]));
         let entry =
             |index| LogEntry { index, term: 1, kind: EntryKind::Normal, data: data.clone() };
@@ -345,7 +365,20 @@ mod tests {
         log.write(&LogWrite { groups: vec![(group, write)] }).unwrap();
         let budget = Arc::new(AtomicU64::new(LOG_READ_BYTES_MAX));
         let (state, members, start) = Default::default();
-        let storage = TailStorage::new(group, Arc::new(log), budget, state, members, start, stored);
+        TailStorage::new(group, Arc::new(log), budget, state, members, start, stored)
+    }
+
+    #[test]
+    fn a_campaign_gets_all_unapplied_entries_without_their_data() {
+        let context = GetEntriesContext::empty(false);
+        let entries = create_storage(1 << 20, 10).entries(2, 11, None, context).unwrap();
+        assert!(entries.iter().map(|entry| entry.index).eq(2..11));
+        assert!(entries.iter().all(|entry| entry.data.is_empty()));
+    }
+
+    /// Returns how many entries of this size one poll reads from the disk for a follower.
+    fn count_read_entries(bytes: usize, stored: u64) -> u64 {
+        let storage = create_storage(bytes, stored);
         let mut read = 0;
         while read < stored && !storage.has_postponed() {
             let context = GetEntriesContext::empty(true);

@@ -5,19 +5,19 @@
 //!
 //! A node uses a [`SegmentStore`], which keeps events in files, and its other rows in a [`RocksStore`].
 
+mod damage;
 mod merge;
 pub mod rocks;
 mod segments;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow, Range};
 
-use parking_lot::Mutex;
-
+pub use self::damage::{DamagedGroups, SkippedRows};
 pub use self::merge::Direction;
 use self::merge::merge;
 pub use self::rocks::{RocksOptions, RocksStore};
-pub use self::segments::{SegmentOptions, SegmentStore};
+pub use self::segments::{SegmentOptions, SegmentStore, UnindexedFiles};
 use crate::machine::GroupId;
 
 /// Errors of the state store.
@@ -130,34 +130,6 @@ pub trait StateView: Send {
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
         self.scan_in(Direction::Back, area, from..to, visit)
-    }
-}
-
-/// The groups in whose state a reader has found damage.
-#[derive(Debug, Default)]
-pub struct DamagedGroups(Mutex<BTreeSet<GroupId>>);
-
-impl DamagedGroups {
-    /// Reports damage in a group. Its replica transfers the leadership and is replaced, if the group has enough others.
-    pub fn insert(&self, group: GroupId) {
-        self.0.lock().insert(group);
-    }
-
-    /// Reports the group of `key` if `result` shows damage, and returns `result`.
-    pub(crate) fn check<T>(
-        &self,
-        key: &[u8],
-        result: Result<T, StorageError>,
-    ) -> Result<T, StorageError> {
-        if let (Err(StorageError::Damaged(_)), Some(group)) = (&result, key.first_chunk()) {
-            self.insert(GroupId(u32::from_be_bytes(*group)));
-        }
-        result
-    }
-
-    /// The groups that were reported since the last call.
-    pub fn take(&self) -> BTreeSet<GroupId> {
-        std::mem::take(&mut *self.0.lock())
     }
 }
 

@@ -15,7 +15,7 @@ use super::sim_event::{Request, Scheduled, SimEvent};
 use super::sim_node::{CrashKind, SimNode};
 use super::workload::Workload;
 use crate::log::{LogError, LogStore};
-use crate::machine::{GroupId, NodeId};
+use crate::machine::{GroupId, NodeId, ReplicaId};
 use crate::partition::{Defects, EngineConfig, Envelope, MessageKind, WriteRequest};
 use crate::storage::StateStore;
 
@@ -97,6 +97,8 @@ pub struct Sim<W: Workload> {
     next_event: u64,
     pub(super) placement: Placement,
     pub(super) checkers: Checkers,
+    /// Replicas with a history that was given up; see [`Sim::accept_loss`].
+    pub(super) outdated: Vec<ReplicaId>,
     pub(super) pending: HashMap<u64, Pending>,
     pub(super) barriers: HashMap<u64, PendingBarrier>,
     pub(super) changes: HashMap<u64, GroupId>,
@@ -142,6 +144,7 @@ impl<W: Workload> Sim<W> {
             next_event: 1 << 32,
             placement,
             checkers: Checkers::default(),
+            outdated: Vec::new(),
             pending: HashMap::new(),
             barriers: HashMap::new(),
             changes: HashMap::new(),

@@ -206,6 +206,9 @@ impl<W: Workload> Sim<W> {
             let Some(replica) = status.replica.filter(|_| status.failure.is_none()) else {
                 continue;
             };
+            if self.outdated.contains(&replica) {
+                continue;
+            }
             let leadership = status.leadership;
             if engine.leads(group) {
                 self.checkers.check_leader(group, leadership.term, replica)?;

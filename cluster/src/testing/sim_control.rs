@@ -83,6 +83,16 @@ impl<W: Workload> Sim<W> {
         self.nodes[node_index(node)].roll_back(copy);
     }
 
+    /// Forgets all earlier writes, because no protocol can keep them after the fault of a test. `witness` is a stopped node whose
+    /// first replicas still have them. These replicas may fail, and are not checked.
+    pub fn accept_loss(&mut self, witness: NodeId, workload: W) {
+        self.checkers = Default::default();
+        self.acknowledged.clear();
+        self.workload = workload;
+        self.outdated.push(ReplicaId::first(witness));
+        self.nodes[node_index(witness)].is_damaged = true;
+    }
+
     /// Suspends the process of a node. Messages and requests wait until it resumes.
     pub fn pause(&mut self, node: NodeId, for_us: u64) {
         let until = self.now + for_us;

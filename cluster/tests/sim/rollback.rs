@@ -1,8 +1,10 @@
 //! Disks that are rolled back to an older copy.
 
 use ironhub_cluster::ReplicaId;
+use ironhub_cluster::partition::ReplicaError;
 use ironhub_cluster::testing::sim::SimOptions;
 use ironhub_cluster::testing::sim_node::CrashKind;
+use ironhub_cluster::testing::workload::EventLogWorkload;
 use rand::Rng;
 
 use crate::scenario::{
@@ -128,6 +130,60 @@ fn nodes_restart_while_the_replicas_of_an_old_disk_are_replaced() {
             sim.reconcile();
             let pause = sim.rng.random_range(0..SECOND);
             sim.run_for(pause).unwrap();
+        }
+        heal(&mut sim, seed);
+    }
+}
+
+/// An old disk and a node that lags continue without the writes of a third node, which returns later.
+#[test]
+fn replica_with_writes_that_the_majority_has_lost_stops_and_is_replaced() {
+    // Elections in the lost history make its terms equal to those of the new one, or higher.
+    let cases = [0, 1, 4].into_iter().flat_map(|elections| {
+        [(12, 0), (12, 3), (3, 12)].map(|(lost, later)| (elections, lost, later))
+    });
+    for (seed, (elections, lost, later)) in (1..).zip(cases.cycle().take(72)) {
+        let (remembers, all_restart) = (seed % 2 == 0, seed % 4 >= 2);
+        let flush_ticks = if remembers { 80 } else { 1_000_000 };
+        let mut sim = cluster(seed, SimOptions { flush_ticks, ..SimOptions::default() });
+        acknowledge(&mut sim, 5);
+        await_agreement(&mut sim);
+        let witness = leader(&sim);
+        let [old, lagging] = followers(&sim)[..] else { unreachable!("three nodes") };
+        sim.crash(lagging, CrashKind::Kill);
+        let copy = sim.copy_disk(old);
+        for _ in 0..elections {
+            let from = leader(&sim);
+            let to = if from == old { witness } else { old };
+            sim.transfer_leader(from, GROUP, to);
+            until(&mut sim, "the leader moves", |sim| sim.leader(GROUP) == Some(to));
+        }
+        acknowledge(&mut sim, lost);
+        sim.run_for(10 * SECOND).unwrap();
+        sim.crash(witness, CrashKind::PowerCut);
+        sim.roll_back(old, copy);
+        sim.run_for(SECOND).unwrap();
+        sim.accept_loss(witness, EventLogWorkload::default());
+
+        [old, lagging].into_iter().for_each(|node| sim.restart(node).unwrap());
+        until(&mut sim, "two nodes continue", Cluster::has_leaders);
+        acknowledge(&mut sim, later);
+        sim.run_for(6 * SECOND).unwrap();
+        // A witness that remembers would stop the old disk again.
+        if all_restart && !remembers && later > 0 {
+            for node in [old, lagging] {
+                sim.crash(node, CrashKind::Kill);
+                sim.restart(node).unwrap();
+            }
+        }
+        sim.restart(witness).unwrap();
+        sim.run_for(10 * SECOND).unwrap();
+        let failure = sim.status(witness, GROUP).unwrap().failure;
+        if !matches!(failure.as_deref(), Some(ReplicaError::Diverged { .. })) {
+            // Without new writes, the group can still return to the longer history.
+            let applied = |node| sim.status(node, GROUP).unwrap().applied;
+            assert!(later == 0 && failure.is_none(), "seed {seed}: {failure:?}");
+            assert_eq!(applied(witness), applied(lagging), "seed {seed}");
         }
         heal(&mut sim, seed);
     }

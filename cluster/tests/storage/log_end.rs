@@ -1,7 +1,11 @@
 //! The end of the log: a torn write is dropped, and damage is reported.
 
+use std::sync::Arc;
+
 use ironhub_cluster::GroupId;
-use ironhub_cluster::log::{Disk, GroupWrite, HardState, LogStore, LogWrite};
+use ironhub_cluster::log::{
+    Disk, GroupWrite, HardState, LogOptions, LogStore, LogWrite, SegmentLog, WriteMark,
+};
 use ironhub_cluster::testing::SimDisk;
 
 use crate::log_damage::{
@@ -85,4 +89,26 @@ fn missing_end_of_the_log_is_detected() {
     }
     disk.delete(&name).unwrap();
     check_lost(&disk, "the newest segment is gone");
+}
+
+#[test]
+fn only_the_mark_shows_that_the_end_of_the_log_was_zeroed() {
+    let path = std::env::temp_dir().join(format!("ironhub-mark-{}", std::process::id()));
+    let (disk, name, _, from) = disk_with_writes(5);
+    let scan = |disk: &SimDisk, is_only_copy| {
+        let options = LogOptions { is_only_copy, ..LogOptions::default() };
+        SegmentLog::scan(Arc::new(disk.clone()), options, WriteMark::read(&path)).unwrap()
+    };
+    let log = scan(&disk, false).open(WriteMark::open(&path).ok(), 1).unwrap();
+    write_group(&log, entry(6, vec![1; 50])).unwrap();
+    assert_eq!(scan(&disk, false).lost_end(), None);
+    let zeroed = damage_copy(&disk, &name, |bytes| bytes[from..].fill(0));
+    for is_only_copy in [true, false] {
+        let found = scan(&zeroed, is_only_copy);
+        assert!(found.lost_end().is_some());
+        assert_eq!(found.groups()[0].1.is_damaged, !is_only_copy);
+    }
+    std::fs::write(&path, [0xff; 12]).unwrap();
+    assert_eq!(scan(&zeroed, false).lost_end(), None, "a damaged mark proves nothing");
+    std::fs::remove_file(&path).unwrap();
 }

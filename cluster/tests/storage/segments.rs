@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ironhub_cluster::GroupId;
 use ironhub_cluster::log::Disk;
 use ironhub_cluster::partition::{Defect, Defects};
-use ironhub_cluster::storage::{Area, Change, SegmentStore, StateStore, StateView};
+use ironhub_cluster::storage::{Area, Change, Direction, SegmentStore, StateStore, StateView};
 use ironhub_cluster::testing::contract::event_key;
 use ironhub_cluster::testing::segment_model::{run, small_options};
 use ironhub_cluster::testing::{MemoryStore, SimDisk};
@@ -158,6 +158,77 @@ fn a_start_removes_the_rows_of_a_checkpoint_whose_records_are_lost() {
         store.flush().unwrap();
         (count(&store, 1), disks.files.used(), disks.files.list().unwrap().len())
     });
+}
+
+/// The numbers of the rows of group 1, which must be the same in both directions.
+fn list_numbers(store: &SegmentStore) -> Vec<u64> {
+    let [forward, mut back] = [Direction::Forward, Direction::Back].map(|direction| {
+        let mut numbers = Vec::new();
+        let (from, to) = (event_key(1, 0), event_key(2, 0));
+        let visit = &mut |key: &[u8], _: &[u8]| {
+            numbers.extend(key.last_chunk().copied().map(u64::from_be_bytes));
+            ControlFlow::Continue(())
+        };
+        store.scan_in(direction, Area::Events, &from..&to, visit).unwrap();
+        numbers
+    });
+    back.reverse();
+    assert_eq!(forward, back);
+    forward
+}
+
+#[test]
+fn the_only_copy_skips_exactly_its_damaged_rows_until_the_file_is_back() {
+    let disks = Disks::new();
+    let store = disks.open();
+    store.damaged_groups().set_only_copies([GroupId(1)].into());
+    append(&store, 1, 0..20);
+    store.flush().unwrap();
+    let name = &disks.files.list().unwrap()[0];
+    let intact = disks.files.contents(name).unwrap();
+    let places = (0..intact.len()).step_by(5);
+    for (from, length) in places.flat_map(|from| [(from, 1), (from, 300)]) {
+        let damaged = from..intact.len().min(from + length);
+        let mut bytes = intact.clone();
+        bytes[damaged.clone()].iter_mut().for_each(|byte| *byte ^= 0x55);
+        disks.files.set_contents(name, bytes);
+        let store = disks.open();
+        let lost = damaged.start as u64 / ROW_BYTES..=(damaged.end as u64 - 1) / ROW_BYTES;
+        let expected = Vec::from_iter((0..20).filter(|number| !lost.contains(number)));
+        assert_eq!(list_numbers(&store), expected, "{damaged:?}");
+        let [rows] = &store.damaged_groups().list_skipped()[..] else { panic!("{damaged:?}") };
+        assert_eq!(rows.key, event_key(1, *lost.end()));
+        store.damaged_groups().forget_skipped(rows);
+        disks.files.set_contents(name, intact.clone());
+        assert_eq!(list_numbers(&store).len(), 20);
+    }
+    assert_eq!(store.damaged_groups().take(), [].into());
+}
+
+#[test]
+fn a_file_of_another_hub_is_damage() {
+    let (own, other) = (Disks::new(), Disks::new());
+    for (disks, byte) in [(&own, 1), (&other, 2)] {
+        let store = disks.open();
+        store.write(&[Change::Put(Area::Events, event_key(1, 0), vec![byte; 100])]).unwrap();
+        store.flush().unwrap();
+    }
+    let name = &own.files.list().unwrap()[0];
+    own.files.set_contents(name, other.files.contents(name).unwrap());
+    let error = own.open().get(Area::Events, &event_key(1, 0)).unwrap_err();
+    assert!(error.to_string().contains("another node or hub"), "{error}");
+}
+
+#[test]
+fn a_checkpoint_notices_that_its_file_was_deleted() {
+    let disks = Disks::new();
+    let store = disks.open();
+    append(&store, 1, 0..2);
+    store.flush().unwrap();
+    disks.files.delete(&disks.files.list().unwrap()[0]).unwrap();
+    append(&store, 1, 2..3);
+    store.flush().unwrap();
+    assert_eq!(store.damaged_groups().take(), [GroupId(1)].into());
 }
 
 #[test]

@@ -264,14 +264,14 @@ pub(super) fn is_written(bytes: &[u8], offset: usize) -> bool {
             && !has_empty_sector(bytes, &frame, frame.clone())
 }
 
-/// Offset of the first frame after `offset` whose header is intact and whose sequence number is above `sequence`.
+/// Offset of the first frame after `offset` whose header is intact and whose sequence number is in `sequences`.
 ///
 /// Frames are written one at a time, so a crash cannot leave such a frame after a torn one.
 pub(super) fn later_frame(
     bytes: &[u8],
     segment: u32,
     offset: usize,
-    sequence: u64,
+    sequences: Range<u64>,
 ) -> Option<usize> {
     let mut at = offset;
     loop {
@@ -279,7 +279,9 @@ pub(super) fn later_frame(
         let found = bytes.get(at..)?.iter().position(|byte| *byte == MAGIC[0])?;
         at += found;
         let is_start = bytes[at..].starts_with(&MAGIC);
-        if is_start && parse(bytes, segment, at).is_ok_and(|frame| frame.sequence > sequence) {
+        if is_start
+            && parse(bytes, segment, at).is_ok_and(|frame| sequences.contains(&frame.sequence))
+        {
             return Some(at);
         }
         at += 1;

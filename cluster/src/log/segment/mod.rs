@@ -16,6 +16,7 @@
 
 mod frame;
 mod index;
+mod mark;
 mod read;
 mod record;
 mod recovery;
@@ -30,6 +31,8 @@ use std::sync::Arc;
 use parking_lot::{Mutex, RwLock};
 
 use self::index::Index;
+pub use self::mark::WriteMark;
+pub use self::recovery::LogScan;
 use self::writer::Writer;
 use crate::log::disk::Disk;
 use crate::log::{GroupLog, LogEntry, LogError, LogStore, LogWrite};
@@ -71,6 +74,7 @@ pub struct SegmentLog {
     options: LogOptions,
     index: RwLock<Index>,
     writer: Mutex<Writer>,
+    mark: Option<WriteMark>,
 }
 
 impl SegmentLog {
@@ -79,13 +83,17 @@ impl SegmentLog {
     /// A torn write at the end is overwritten with zeros. Everything else is synced before this returns, so no record
     /// that was read can be lost later. Groups whose newest records are lost are reported as [`GroupLog::is_damaged`].
     pub fn open(disk: Arc<dyn Disk>, options: LogOptions) -> Result<SegmentLog, LogError> {
+        Self::scan(disk, options, 0)?.open(None, 1)
+    }
+
+    /// The first half of [`open`](Self::open), which changes no file. `mark` is the number in the [`WriteMark`], or 0.
+    pub fn scan(disk: Arc<dyn Disk>, options: LogOptions, mark: u64) -> Result<LogScan, LogError> {
         let options = LogOptions {
             segment_bytes: options.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX),
             rewrite_after: options.rewrite_after.max(2),
             ..options
         };
-        let (index, writer) = recovery::recover(disk.as_ref(), &options)?;
-        Ok(SegmentLog { disk, options, index: RwLock::new(index), writer: Mutex::new(writer) })
+        recovery::scan(disk, options, mark)
     }
 
     /// Segment files in use.
@@ -96,9 +104,7 @@ impl SegmentLog {
 
 impl LogStore for SegmentLog {
     fn groups(&self) -> Vec<(GroupId, GroupLog)> {
-        let index = self.index.read();
-        let present = index.groups.iter().filter(|(_, log)| log.is_present());
-        present.map(|(&group, log)| (group, log.log())).collect()
+        list_groups(&self.index.read())
     }
 
     fn group(&self, group: GroupId) -> Option<GroupLog> {
@@ -112,7 +118,12 @@ impl LogStore for SegmentLog {
     fn write(&self, write: &LogWrite) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         writer.check()?;
-        self.append(&mut writer, write)
+        self.append(&mut writer, write)?;
+        // A lost end counts as a write until the next one has marked the damaged groups.
+        if let Some(mark) = self.mark.as_ref().filter(|_| writer.offset <= writer.end) {
+            mark.store(writer.sequence);
+        }
+        Ok(())
     }
 
     fn entries(
@@ -169,6 +180,11 @@ impl LogStore for SegmentLog {
     fn writes(&self) -> u64 {
         self.writer.lock().sequence
     }
+}
+
+fn list_groups(index: &Index) -> Vec<(GroupId, GroupLog)> {
+    let present = index.groups.iter().filter(|(_, log)| log.is_present());
+    present.map(|(&group, log)| (group, log.log())).collect()
 }
 
 /// Segment and offset of the position that is `bytes` before the end of the newest entry. `None` if the log is shorter.

@@ -5,14 +5,18 @@
 //! lost records: see [`Replay::finish`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
 
 use super::frame::{self, Frame, FrameBuffer, FrameKind};
 use super::index::{FramePosition, Index, Segment};
 use super::roll::create_segment;
 use super::writer::Writer;
-use super::{FOOTER, LogOptions, segment_id, segment_name};
+use super::{
+    FOOTER, LogOptions, SEGMENT_BYTES_MAX, SegmentLog, WriteMark, segment_id, segment_name,
+};
 use crate::log::disk::{Disk, DiskFile};
-use crate::log::{LogError, LogStart};
+use crate::log::{GroupLog, LogError, LogStart};
 use crate::machine::GroupId;
 
 /// Size of the blocks in which a file is read again after a read error.
@@ -20,7 +24,12 @@ const READ_BYTES: usize = 4 << 10;
 /// Zeros written at once when a torn tail is wiped.
 const WIPE_CHUNK_BYTES: usize = 64 << 10;
 
-pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, Writer), LogError> {
+pub(super) fn scan(
+    shared: Arc<dyn Disk>,
+    options: LogOptions,
+    mark: u64,
+) -> Result<LogScan, LogError> {
+    let disk = &*shared;
     let names = disk.list().map_err(fatal("list"))?;
     let mut ids: Vec<u32> = names.iter().filter_map(|name| segment_id(name)).collect();
     ids.sort_unstable();
@@ -36,7 +45,7 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
     obsolete.extend(ids.drain(..gap.map_or(0, |place| place + 1)));
 
     let mut replay = Replay::default();
-    let mut writer = None;
+    let (mut newest, mut lost_end) = (None, None);
     for &id in &ids {
         let file = disk.open(&segment_name(id)).map_err(fatal("open"))?;
         let mut bytes = read_all(file.as_ref())?;
@@ -45,40 +54,103 @@ pub(super) fn recover(disk: &dyn Disk, options: &LogOptions) -> Result<(Index, W
         let is_newest = ids.last() == Some(&id);
         let tail = replay.apply_segment(id, &mut bytes, is_newest)?;
         if is_newest {
-            let end = length.saturating_sub(FOOTER.len() as u64);
-            let offset = if replay.is_end_lost(id, &bytes, tail, options.is_only_copy) {
-                // The damage is left in place, so that the next start finds it too. The next write begins a new
-                // segment, whose checkpoint marks the damaged groups.
+            lost_end = replay.find_lost_end(id, &bytes, tail, mark);
+            let torn_bytes =
+                bytes[tail..].iter().rposition(|byte| *byte != 0).map_or(0, |at| at + 1);
+            newest = Some(NewestSegment { id, file, length, tail: tail as u64, torn_bytes });
+        }
+    }
+    // It is unknown which groups the lost frames have changed, so all groups count as damaged.
+    if lost_end.is_some() && !options.is_only_copy {
+        replay.sequence += 1;
+        replay.lost = replay.sequence;
+    }
+    let sequence = replay.sequence;
+    let has_holes = gap.is_some() || replay.lost > 0 || !replay.lost_parts.is_empty();
+    let index = replay.finish();
+    Ok(LogScan { disk: shared, options, index, sequence, newest, obsolete, lost_end, has_holes })
+}
+
+/// A log that was read, but not changed yet.
+pub struct LogScan {
+    disk: Arc<dyn Disk>,
+    options: LogOptions,
+    index: Index,
+    /// Sequence number of the last frame.
+    sequence: u64,
+    newest: Option<NewestSegment>,
+    obsolete: Vec<u32>,
+    lost_end: Option<&'static str>,
+    has_holes: bool,
+}
+
+struct NewestSegment {
+    id: u32,
+    file: Arc<dyn DiskFile>,
+    length: u64,
+    /// The end of its last complete frame.
+    tail: u64,
+    /// Bytes after `tail`, up to the last one that is not zero.
+    torn_bytes: usize,
+}
+
+impl LogScan {
+    /// All groups with their durable state.
+    pub fn groups(&self) -> Vec<(GroupId, GroupLog)> {
+        super::list_groups(&self.index)
+    }
+
+    /// The evidence that synced writes are missing at the end, if there is any. Opening the
+    /// [only copy](LogOptions::is_only_copy) erases it.
+    pub fn lost_end(&self) -> Option<&'static str> {
+        self.lost_end
+    }
+
+    /// Whether frames or segments before the last readable frame are missing or damaged.
+    pub fn has_holes(&self) -> bool {
+        self.has_holes
+    }
+
+    /// Prepares the files for writing. Each write then updates `mark`.
+    ///
+    /// A new log begins with the sequence number `first`. If it is secret, no client can send data that recovery takes for a frame.
+    pub fn open(self, mark: Option<WriteMark>, first: u64) -> Result<SegmentLog, LogError> {
+        let Self { disk, options, mut index, sequence, newest, mut obsolete, lost_end, .. } = self;
+        let writer = match newest {
+            Some(NewestSegment { id, file, length, tail, torn_bytes }) => {
+                let offset = if lost_end.is_some() && !options.is_only_copy {
+                    // The damage is left in place, so that the next start finds it too. The next write begins a new
+                    // segment, whose checkpoint marks the damaged groups.
+                    length
+                } else {
+                    wipe(file.as_ref(), id, tail, torn_bytes)?;
+                    tail
+                };
+                // A killed process may have left frames that are only in the page cache. Recovery has accepted them, so they
+                // must survive a power cut.
                 file.sync_data().map_err(fatal("fdatasync"))?;
-                length
-            } else {
-                wipe(file.as_ref(), id, &mut bytes, tail)?;
-                tail as u64
-            };
-            writer = Some(Writer::new(id, file, offset, end, replay.sequence));
-        }
-    }
-    let mut index = replay.finish();
-    let writer = match writer {
-        Some(writer) => writer,
-        None => {
-            // There is no segment, or the first one was torn by a crash during its creation.
-            for id in obsolete.drain(..) {
-                disk.delete(&segment_name(id)).map_err(fatal("delete"))?;
+                Writer::new(id, file, offset, length.saturating_sub(FOOTER.len() as u64), sequence)
             }
-            let mut checkpoint = FrameBuffer::default();
-            checkpoint.begin();
-            let (file, offset, end) = create_segment(disk, options, 1, 1, &mut checkpoint, 0)?;
-            let bytes = end + FOOTER.len() as u64;
-            index.segments.insert(1, Segment { file: file.clone(), bytes, live: 0 });
-            Writer::new(1, file, offset, end, 1)
+            None => {
+                // There is no segment, or the first one was torn by a crash during its creation.
+                for id in obsolete.drain(..) {
+                    disk.delete(&segment_name(id)).map_err(fatal("delete"))?;
+                }
+                let mut checkpoint = FrameBuffer::default();
+                checkpoint.begin();
+                let (file, offset, end) =
+                    create_segment(&*disk, &options, 1, first, &mut checkpoint, 0)?;
+                let bytes = end + FOOTER.len() as u64;
+                index.segments.insert(1, Segment { file: file.clone(), bytes, live: 0 });
+                Writer::new(1, file, offset, end, first)
+            }
+        };
+        for id in obsolete {
+            disk.delete(&segment_name(id)).map_err(fatal("delete"))?;
         }
-    };
-    for id in obsolete {
-        disk.delete(&segment_name(id)).map_err(fatal("delete"))?;
+        disk.sync_dir().map_err(fatal("fsync of the directory"))?;
+        Ok(SegmentLog { disk, options, index: index.into(), writer: writer.into(), mark })
     }
-    disk.sync_dir().map_err(fatal("fsync of the directory"))?;
-    Ok((index, writer))
 }
 
 /// Refuses a segment in an obsolete format. Recovery would mistake it for damage, and erase it.
@@ -110,7 +182,7 @@ fn drop_torn_newest(
         Ok(frame) => frame.has_gap(&bytes, 0),
         Err(_) => !frame::repair_bit_flip(&mut bytes, newest, 0, None),
     };
-    if is_torn && frame::later_frame(&bytes, newest, 1, 0).is_none() {
+    if is_torn && frame::later_frame(&bytes, newest, 1, 1..u64::MAX).is_none() {
         let name = segment_name(newest);
         if ids.len() == 1 && newest != 1 {
             tracing::error!(segment = name, "the only log segment is damaged; its log is lost");
@@ -121,6 +193,12 @@ fn drop_torn_newest(
         obsolete.push(newest);
     }
     Ok(())
+}
+
+/// The sequence numbers that a frame can have in the two segments after this one.
+fn following(sequence: u64) -> Range<u64> {
+    const FRAMES_MAX: u64 = 2 * SEGMENT_BYTES_MAX / frame::HEADER_BYTES as u64;
+    sequence + 1..sequence.saturating_add(FRAMES_MAX)
 }
 
 /// Replays the segments in order, and tracks which frames are lost.
@@ -151,7 +229,7 @@ impl Replay {
                     let end = offset + frame.bytes;
                     let is_torn = is_newest
                         && frame.has_gap(bytes, offset)
-                        && frame::later_frame(bytes, id, end, frame.sequence).is_none();
+                        && frame::later_frame(bytes, id, end, following(frame.sequence)).is_none();
                     if is_torn {
                         return Ok(offset);
                     }
@@ -167,7 +245,8 @@ impl Replay {
                 tracing::warn!(segment, offset, "a changed bit in the log was corrected");
                 continue;
             }
-            let Some(next) = frame::later_frame(bytes, id, offset, self.sequence + 1) else {
+            let sequences = next.map_or(2..u64::MAX, following);
+            let Some(next) = frame::later_frame(bytes, id, offset, sequences) else {
                 return Ok(offset);
             };
             tracing::error!(
@@ -180,28 +259,21 @@ impl Replay {
         }
     }
 
-    /// Whether frames are lost after the last readable one, which ends at `tail` of the newest segment. It is unknown
-    /// which groups they changed, so all groups count as damaged.
-    fn is_end_lost(&mut self, id: u32, bytes: &[u8], tail: usize, is_only_copy: bool) -> bool {
+    /// Returns the evidence if frames are lost after the last readable one, which ends at `tail` of the newest segment.
+    fn find_lost_end(&self, id: u32, bytes: &[u8], tail: usize, mark: u64) -> Option<&'static str> {
         let what = if bytes.ends_with(&FOOTER) {
             "the next segment is missing"
         } else if tail == bytes.len() {
             "the file is too short"
         } else if frame::is_written(bytes, tail) {
             "the last frame cannot be read"
+        } else if self.sequence < mark {
+            "it ends before the last synced write"
         } else {
-            return false;
+            return None;
         };
         tracing::error!(segment = segment_name(id), offset = tail, "log is damaged: {what}");
-        if is_only_copy {
-            tracing::error!(
-                "the last writes are lost, and no other node has them: the hub continues without them"
-            );
-            return false;
-        }
-        self.sequence += 1;
-        self.lost = self.sequence;
-        true
+        Some(what)
     }
 
     fn apply_frame(
@@ -295,28 +367,22 @@ impl Replay {
     }
 }
 
-/// Overwrites everything after the last complete frame of the newest segment with zeros, and syncs the file.
-fn wipe(file: &dyn DiskFile, segment: u32, bytes: &mut [u8], tail: usize) -> Result<(), LogError> {
-    if let Some(last) = bytes[tail..].iter().rposition(|byte| *byte != 0) {
-        let length = last + 1;
+/// Overwrites the bytes after the last complete frame of the newest segment with zeros.
+fn wipe(file: &dyn DiskFile, segment: u32, tail: u64, bytes: usize) -> Result<(), LogError> {
+    if bytes > 0 {
+        let segment = segment_name(segment);
         tracing::info!(
-            segment = segment_name(segment),
+            segment,
             offset = tail,
-            bytes = length,
+            bytes,
             "torn write at the end of the log is dropped"
         );
-        let zeros = vec![0; WIPE_CHUNK_BYTES.min(length)];
-        let mut done = 0;
-        while done < length {
-            let part = (length - done).min(zeros.len());
-            let at = (tail + done) as u64;
-            file.write_at(at, &zeros[..part]).map_err(fatal("write"))?;
-            done += part;
-        }
     }
-    // A killed process may have left frames that are only in the page cache. Recovery has accepted them, so they must
-    // survive a power cut.
-    file.sync_data().map_err(fatal("fdatasync"))
+    let zeros = vec![0; WIPE_CHUNK_BYTES.min(bytes)];
+    (0..bytes).step_by(WIPE_CHUNK_BYTES).try_for_each(|done| {
+        let part = &zeros[..zeros.len().min(bytes - done)];
+        file.write_at(tail + done as u64, part).map_err(fatal("write"))
+    })
 }
 
 fn read_all(file: &dyn DiskFile) -> Result<Vec<u8>, LogError> {

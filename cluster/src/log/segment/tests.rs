@@ -55,3 +55,29 @@ fn a_large_segment_is_replaced_after_a_start_with_smaller_ones() {
     }
     assert!(log.bytes() <= 2 * 4096, "{} bytes", log.bytes());
 }
+
+#[test]
+fn data_that_imitates_a_frame_in_a_torn_write_is_ignored() {
+    const PLACE: usize = 2048;
+    let write = |data: Vec<u8>| {
+        let disk = SimDisk::new(1);
+        let options = LogOptions { segment_bytes: 8192, ..LogOptions::default() };
+        let log = SegmentLog::scan(Arc::new(disk.clone()), options, 0).unwrap();
+        let entries = vec![LogEntry { data: data.into(), ..entry(1, 1, "") }];
+        let groups = vec![(GroupId(1), GroupWrite { entries, ..GroupWrite::default() })];
+        log.open(None, 1 << 50).unwrap().write(&LogWrite { groups }).unwrap();
+        (disk.contents(&segment_name(1)).unwrap(), disk)
+    };
+    let mut data = vec![7; 3000];
+    let start = write(data.clone()).0.windows(100).position(|bytes| bytes == [7; 100]).unwrap();
+    let mut forged = frame::FrameBuffer::default();
+    forged.begin();
+    let forged = forged.seal(1, PLACE as u64, 1 << 60, frame::FrameKind::Write);
+    data[PLACE - start..][..forged.len()].copy_from_slice(forged);
+    let (mut bytes, disk) = write(data);
+    // The first sector of the write is lost. The frame before it is empty.
+    bytes[frame::HEADER_BYTES + frame::END_BYTES..512].fill(0);
+    disk.set_contents(&segment_name(1), bytes);
+    let scan = SegmentLog::scan(Arc::new(disk), LogOptions::default(), 0).unwrap();
+    assert!(!scan.has_holes() && scan.lost_end().is_none());
+}

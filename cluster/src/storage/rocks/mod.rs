@@ -64,16 +64,16 @@ impl Default for RocksOptions {
 
 /// The damage that was found in a database.
 struct Damage {
-    /// Directory of the database.
-    path: PathBuf,
+    /// Directory of the database, unless it is only read.
+    path: Option<PathBuf>,
     groups: DamagedGroups,
 }
 
 impl Damage {
     /// If `result` shows damage, writes the marker file that makes the next start rebuild the database.
     fn mark<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
-        if let Err(StorageError::Damaged(message)) = &result {
-            salvage::mark(&self.path, message);
+        if let (Err(StorageError::Damaged(message)), Some(path)) = (&result, &self.path) {
+            salvage::mark(path, message);
         }
         result
     }
@@ -82,6 +82,16 @@ impl Damage {
     fn read<T>(&self, key: &[u8], result: Result<T, StorageError>) -> Result<T, StorageError> {
         self.mark(self.groups.check(key, result))
     }
+}
+
+/// How a database is opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Normal,
+    /// Accepts damaged files, and changes none.
+    ReadOnly,
+    /// Accepts damaged files, but deletes tables that the manifest does not list.
+    Damaged,
 }
 
 /// An open database; dropping it flushes and closes.
@@ -96,22 +106,40 @@ impl RocksStore {
     /// Opens the database in `path`, creating it if necessary. Fails if another process has locked the directory. A
     /// database with damaged files is rebuilt from the partitions that can be read, which takes a while.
     pub fn open(path: impl AsRef<Path>, options: RocksOptions) -> Result<RocksStore, StorageError> {
-        let path = path.as_ref();
+        Self::open_or_rebuild(path.as_ref(), options, false)
+    }
+
+    /// Like [`open`](Self::open), but a rebuild keeps the records of a group that has lost only its [`Area::Events`]. The caller must
+    /// restore these with [`UnindexedFiles`](super::UnindexedFiles).
+    pub fn open_only_copy(path: &Path, options: RocksOptions) -> Result<RocksStore, StorageError> {
+        Self::open_or_rebuild(path, options, true)
+    }
+
+    fn open_or_rebuild(
+        path: &Path,
+        options: RocksOptions,
+        is_only_copy: bool,
+    ) -> Result<Self, StorageError> {
         salvage::finish(path)?;
         if path.join(salvage::MARKER).exists() || salvage::is_incomplete(path) {
-            return salvage::salvage(path, options);
+            return salvage::salvage(path, options, is_only_copy);
         }
-        match Self::open_with(path, options, true) {
+        match Self::open_with(path, options, Mode::Normal) {
             Err(StorageError::Damaged(message)) => {
                 tracing::error!(%message, "cannot open the state store");
-                salvage::salvage(path, options)
+                salvage::salvage(path, options, is_only_copy)
             }
             other => other,
         }
     }
 
-    /// `strict` is false for a damaged database, which is only read.
-    fn open_with(path: &Path, options: RocksOptions, strict: bool) -> Result<Self, StorageError> {
+    /// Opens a database without changing any file. Returns `None` if it is missing, or known to need a rebuild.
+    pub fn inspect(path: &Path, options: RocksOptions) -> Option<impl StateView + use<>> {
+        let is_intact = path.is_dir() && !path.join(salvage::MARKER).exists();
+        is_intact.then(|| Self::open_with(path, options, Mode::ReadOnly).ok())?
+    }
+
+    fn open_with(path: &Path, options: RocksOptions, mode: Mode) -> Result<Self, StorageError> {
         salvage::check_manifest(path)?;
         let cache = Cache::new_lru_cache(options.cache_bytes);
         let mut families = [
@@ -120,19 +148,23 @@ impl RocksStore {
             (INDEX, index_options(&options, &cache)),
         ];
         let mut database = database_options(&options);
-        if !strict {
+        if mode != Mode::Normal {
             database.create_if_missing(false);
             database.set_paranoid_checks(false);
             families.iter_mut().for_each(|(_, family)| family.set_disable_auto_compactions(true));
         }
         let families = families.map(|(name, family)| ColumnFamilyDescriptor::new(name, family));
-        let db = DB::open_cf_descriptors(&database, path, families)
-            .map_err(|error| open_error(path, error))?;
+        let db = match mode {
+            Mode::ReadOnly => DB::open_cf_descriptors_read_only(&database, path, families, false),
+            Mode::Normal | Mode::Damaged => DB::open_cf_descriptors(&database, path, families),
+        };
+        let db = db.map_err(|error| open_error(path, error))?;
+        let path = (mode != Mode::ReadOnly).then(|| path.to_path_buf());
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         Ok(RocksStore {
             db: Arc::new(db),
-            damage: Arc::new(Damage { path: path.to_path_buf(), groups: DamagedGroups::default() }),
+            damage: Arc::new(Damage { path, groups: DamagedGroups::default() }),
             unlogged,
             backpressure: Backpressure::new(options.memtable_bytes),
         })

@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::{RocksOptions, RocksStore, engine_error};
+use super::{Mode, RocksOptions, RocksStore, engine_error};
 use crate::machine::GroupId;
 use crate::storage::{Area, Change, StateStore, StateView, StorageError, delete_group, key_range};
 
@@ -22,15 +22,20 @@ const REBUILT: &str = "rebuilt";
 const BATCH_BYTES: usize = 4 << 20;
 
 /// Rebuilds the database in `path`.
-pub(super) fn salvage(path: &Path, options: RocksOptions) -> Result<RocksStore, StorageError> {
+pub(super) fn salvage(
+    path: &Path,
+    options: RocksOptions,
+    is_only_copy: bool,
+) -> Result<RocksStore, StorageError> {
     let rebuilt = beside(path, REBUILT);
     tracing::error!(path = %path.display(), "the state is damaged; copying the partitions that can be read");
     remove(&rebuilt)?;
     restore_current(path)?;
-    match RocksStore::open_with(path, options, false) {
+    let open = |mode| RocksStore::open_with(path, options, mode);
+    match open(Mode::ReadOnly).or_else(|_| open(Mode::Damaged)) {
         Ok(source) => {
-            let target = RocksStore::open_with(&rebuilt, options, true)?;
-            copy(&source, &target)?;
+            let target = RocksStore::open_with(&rebuilt, options, Mode::Normal)?;
+            copy(&source, &target, is_only_copy)?;
             target.flush()?;
         }
         Err(error) => {
@@ -44,7 +49,7 @@ pub(super) fn salvage(path: &Path, options: RocksOptions) -> Result<RocksStore, 
     fs::rename(path, &damaged).map_err(io_error)?;
     fs::rename(&rebuilt, path).map_err(io_error)?;
     tracing::error!(path = %damaged.display(), "the damaged state is kept here; delete it when all partitions are back");
-    RocksStore::open_with(path, options, true)
+    RocksStore::open_with(path, options, Mode::Normal)
 }
 
 /// Whether there are table files but no file `CURRENT`. RocksDB would then create a new database and delete the tables.
@@ -98,7 +103,7 @@ pub(super) fn finish(path: &Path) -> Result<(), StorageError> {
 }
 
 /// Copies all groups whose rows can be read.
-fn copy(source: &RocksStore, target: &RocksStore) -> Result<(), StorageError> {
+fn copy(source: &RocksStore, target: &RocksStore, is_only_copy: bool) -> Result<(), StorageError> {
     // The key range of each file comes from the manifest, so it is known even for damaged files.
     let files = source.db.live_files().map_err(engine_error)?;
     let groups = files.iter().filter_map(|file| {
@@ -107,7 +112,12 @@ fn copy(source: &RocksStore, target: &RocksStore) -> Result<(), StorageError> {
     for next in groups.flatten().collect::<BTreeSet<u32>>() {
         match copy_group(source, target, next) {
             Ok(()) => {}
-            Err(CopyError::Unreadable(error)) => {
+            Err(CopyError::Unreadable(Area::Events, error)) if is_only_copy => {
+                tracing::error!(partition = %GroupId(next), %error, "the index of the segment files is damaged and left out");
+                let (from, to) = key_range(GroupId(next));
+                target.write(&[Change::DeleteRange(Area::Events, from, to)])?;
+            }
+            Err(CopyError::Unreadable(_, error)) => {
                 tracing::error!(partition = %GroupId(next), %error, "partition is damaged and left out");
                 target.write(&delete_group(GroupId(next)))?;
             }
@@ -118,7 +128,7 @@ fn copy(source: &RocksStore, target: &RocksStore) -> Result<(), StorageError> {
 }
 
 enum CopyError {
-    Unreadable(StorageError),
+    Unreadable(Area, StorageError),
     Unwritable(StorageError),
 }
 
@@ -137,7 +147,7 @@ fn copy_group(source: &RocksStore, target: &RocksStore, group: u32) -> Result<()
             }
             if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
-        scanned.map_err(CopyError::Unreadable)?;
+        scanned.map_err(|error| CopyError::Unreadable(area, error))?;
         result.and_then(|()| target.write(&batch)).map_err(CopyError::Unwritable)?;
     }
     Ok(())

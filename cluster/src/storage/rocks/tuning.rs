@@ -77,7 +77,9 @@ fn family_options(options: &RocksOptions, table: &BlockBasedOptions) -> Options 
     family.set_block_based_table_factory(table);
     family.set_write_buffer_size(options.memtable_bytes / 2);
     family.set_max_write_buffer_number(MEMTABLES_MAX);
+    family.set_level_zero_slowdown_writes_trigger(L0_FILES_MAX);
     family.set_level_zero_stop_writes_trigger(L0_FILES_MAX);
+    family.set_soft_pending_compaction_bytes_limit(0);
     family.set_hard_pending_compaction_bytes_limit(0);
     family.set_target_file_size_base(FILE_BYTES);
     family.set_compression_type(DBCompressionType::Lz4);

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use super::Shared;
 use super::keys::{SegmentId, StoredExtent, stream_key};
 use super::overlay::Overlay;
-use super::segment::{Row, Segment, Storage, file_error};
+use super::segment::{CHECKSUM_BYTES, Row, Segment, Storage, file_error};
 use super::streams::Extents;
 use crate::log::disk::{DiskFile, is_out_of_files};
 use crate::partition::Defect;
@@ -54,13 +54,16 @@ impl Checkpoints {
     fn store(&mut self, storage: &Storage, mut changes: Vec<Change>) -> Result<u64, StorageError> {
         let mut writer = Writer::new(storage, &mut changes);
         let mut lengths = BTreeMap::new();
-        for segment in self.streams.values().flat_map(|list| list.iter().map(|one| &one.segment)) {
+        let streams = self.streams.iter();
+        let segments =
+            streams.flat_map(|(prefix, list)| list.iter().map(move |one| (prefix, &one.segment)));
+        for (prefix, segment) in segments {
             // Later rows of the segment are included. The stored extent hides them.
             let rows = segment.list_unwritten();
             if let Some(last) = rows.last().filter(|_| !lengths.contains_key(&segment.id())) {
                 self.files.insert(segment.id(), Arc::clone(segment));
                 lengths.insert(segment.id(), last.end());
-                writer.append(segment.id(), &rows)?;
+                writer.append(segment.id(), prefix, &rows)?;
             }
         }
         writer.finish()?;
@@ -121,8 +124,12 @@ impl<'a> Writer<'a> {
         Self { storage, index, buffer, unsynced, unsynced_bytes: 0, has_new_files: false }
     }
 
-    fn append(&mut self, id: SegmentId, rows: &[Row]) -> Result<(), StorageError> {
+    fn append(&mut self, id: SegmentId, prefix: &[u8], rows: &[Row]) -> Result<(), StorageError> {
         let file = self.open(id).map_err(|error| open_error(id, error))?;
+        if let Some(first) = rows.first().filter(|row| file.len().is_ok_and(|len| len < row.offset))
+        {
+            self.report_lost_rows(id, prefix, first);
+        }
         let mut block_end = 0;
         for (place, row) in rows.iter().enumerate() {
             // A failed checkpoint may have created the file.
@@ -133,11 +140,29 @@ impl<'a> Writer<'a> {
                 self.index.push(Change::Put(Area::Events, id.index_key(row.number), offset));
             }
             row.encode(id, &mut self.buffer);
+            if row.offset == 0 {
+                let checksum = self.buffer[..CHECKSUM_BYTES].to_vec();
+                self.index.push(Change::Put(Area::Events, id.checksum_key(), checksum));
+            }
             if self.buffer.len() >= SYNC_BYTES || place + 1 == rows.len() {
                 self.write(id, &file, row.end())?;
             }
         }
         Ok(())
+    }
+
+    /// Reports that a file has lost the rows before `next`.
+    fn report_lost_rows(&mut self, id: SegmentId, prefix: &[u8], next: &Row) {
+        self.has_new_files = true;
+        let damage = self.storage.records.damaged_groups();
+        let reason = format!("segment file {} was deleted or cut", id.file_name());
+        if damage.is_only_copy(id.group) {
+            let key = [prefix, &next.number.saturating_sub(1).to_be_bytes()].concat();
+            damage.note_skipped(id.group, key, reason);
+        } else {
+            tracing::error!(partition = %id.group, reason, "events are lost on this node");
+            damage.insert(id.group);
+        }
     }
 
     fn open(&self, id: SegmentId) -> io::Result<Arc<dyn DiskFile>> {
@@ -226,7 +251,9 @@ impl Shared {
         self.update_buffered(&state);
         // The rows are freed without the lock.
         drop(state);
-        if let (Err(error), None) = (&result, former) {
+        if let Err(error) = &result
+            && former.is_none_or(|former| former.is_full() != error.is_full())
+        {
             tracing::error!(%error, "cannot write the applied state");
         }
         result.map(drop)

@@ -3,6 +3,7 @@
 //! ```text
 //! group (4) | 0 | rest of the stream's prefix  ->  for each extent: segment (8) | first (8) | end (8) | file bytes (8)
 //! group (4) | 1 | segment (8) | row number (8)  ->  offset of this row in the file (8)
+//! group (4) | 1 | segment (8) | 2^64 - 1        ->  checksum of the first row (4)
 //! ```
 //!
 //! The keys begin with the group, so a damaged block of the record store affects only the groups that have rows in it.
@@ -39,6 +40,11 @@ impl SegmentId {
 
     pub(super) fn index_key(self, row: u64) -> Vec<u8> {
         [&self.index_prefix()[..], &row.to_be_bytes()].concat()
+    }
+
+    /// No row has this number. The key is deleted with the index.
+    pub(super) fn checksum_key(self) -> Vec<u8> {
+        self.index_key(u64::MAX)
     }
 
     pub(super) fn index_keys(self) -> Range<Vec<u8>> {

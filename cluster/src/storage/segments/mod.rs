@@ -13,9 +13,11 @@
 //! Readers and views therefore need no lock while they read.
 
 mod checkpoint;
+mod cursor;
 mod keys;
 mod overlay;
 mod read;
+mod rebuild;
 mod recovery;
 mod segment;
 mod streams;
@@ -29,6 +31,7 @@ use parking_lot::{Mutex, RwLock};
 use self::checkpoint::Checkpoints;
 use self::overlay::Overlay;
 use self::read::SegmentView;
+pub use self::rebuild::UnindexedFiles;
 use self::segment::{Segment, Storage};
 use self::streams::Streams;
 use super::{Area, Change, DamagedGroups, StateStore, StateView, StorageError, key_range};
@@ -134,8 +137,19 @@ impl SegmentStore {
         disk: Arc<dyn Disk>,
         options: SegmentOptions,
     ) -> Result<Self, StorageError> {
+        Self::open_with(records, disk, options, true)
+    }
+
+    /// Like [`open`](Self::open), but without `may_cut` the files keep the rows that `records` does not know. They are the only copy
+    /// if the log cannot apply them again.
+    pub fn open_with(
+        records: Arc<dyn StateStore>,
+        disk: Arc<dyn Disk>,
+        options: SegmentOptions,
+        may_cut: bool,
+    ) -> Result<Self, StorageError> {
         let storage = Arc::new(Storage { records, disk, options });
-        let recovery::Recovered { streams, files, strays } = recovery::recover(&storage)?;
+        let recovery::Recovered { streams, files, strays } = recovery::recover(&storage, may_cut)?;
         let state = State {
             records: Overlay::default(),
             newer_records: None,

@@ -4,8 +4,9 @@ use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::cursor::Cursor;
 use super::overlay::Overlay;
-use super::segment::{Row, Segment, Storage};
+use super::segment::{Row, Storage};
 use super::streams::{Part, Streams};
 use super::{SegmentStore, Shared};
 use crate::storage::{Area, Direction, StateView, StorageError, Visit};
@@ -153,9 +154,10 @@ fn scan_events(
             visit(&key, &row.value)
         };
         for (segment, numbers) in direction.order(part.segments()) {
+            let seek = |number| Cursor::seek(storage, segment, &part.prefix, number);
             let flow = match direction {
-                Direction::Forward => scan_forward(storage, segment, numbers, visit)?,
-                Direction::Back => scan_back(storage, segment, numbers, visit)?,
+                Direction::Forward => scan_forward(seek(numbers.start)?, numbers, visit)?,
+                Direction::Back => scan_back(seek, numbers, visit)?,
             };
             if flow.is_break() {
                 return Ok(());
@@ -168,27 +170,27 @@ fn scan_events(
 type VisitRow<'a> = &'a mut dyn FnMut(&Row) -> ControlFlow<()>;
 
 fn scan_forward(
-    storage: &Storage,
-    segment: &Segment,
+    cursor: Cursor<'_>,
     numbers: Range<u64>,
     visit: VisitRow<'_>,
 ) -> Result<ControlFlow<()>, StorageError> {
-    read_until(storage, segment, numbers.start, numbers.end, &mut |row| {
+    read_until(cursor, numbers.end, &mut |row| {
         if row.number < numbers.start { ControlFlow::Continue(()) } else { visit(row) }
     })
 }
 
 /// Rows can be decoded only forwards, so this reads one block of the index after the other.
-fn scan_back(
-    storage: &Storage,
-    segment: &Segment,
+fn scan_back<'a>(
+    seek: impl Fn(u64) -> Result<Cursor<'a>, StorageError>,
     mut numbers: Range<u64>,
     visit: VisitRow<'_>,
 ) -> Result<ControlFlow<()>, StorageError> {
     while !numbers.is_empty() {
         let mut block = Vec::new();
+        let cursor = seek(numbers.end - 1)?;
+        let start = cursor.start;
         // The visitor never breaks.
-        let _ = read_until(storage, segment, numbers.end - 1, numbers.end, &mut |row| {
+        let _ = read_until(cursor, numbers.end, &mut |row| {
             block.push(row.clone());
             ControlFlow::Continue(())
         })?;
@@ -196,20 +198,17 @@ fn scan_back(
         if rows.try_for_each(&mut *visit).is_break() {
             return Ok(ControlFlow::Break(()));
         }
-        numbers.end = block.first().map_or(0, |row| row.number);
+        numbers.end = start;
     }
     Ok(ControlFlow::Continue(()))
 }
 
-/// Visits the rows below `end`, from one shortly before `from` on.
+/// Visits the rows below `end`.
 fn read_until(
-    storage: &Storage,
-    segment: &Segment,
-    from: u64,
+    mut cursor: Cursor<'_>,
     end: u64,
     visit: VisitRow<'_>,
 ) -> Result<ControlFlow<()>, StorageError> {
-    let mut cursor = segment.seek(storage, from)?;
     while let Some(row) = cursor.next_row()?.filter(|row| row.number < end) {
         if visit(&row).is_break() {
             return Ok(ControlFlow::Break(()));

@@ -4,7 +4,8 @@
 //! their rows again from the log. No segment gets further rows after a start.
 //!
 //! Unknown files of a group without any record are *strays*. After damage in the record store, they may be the only copy
-//! of the group's events, so they stay until the group gets other events or is deleted.
+//! of the group's events, so they stay until the group gets other events or is deleted. If the log cannot apply
+//! the rows of some group again, the record store may be an old copy. Then nothing is cut, and all unknown files are strays.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use super::keys::{SegmentId, StoredExtent, group_of, stream_prefix};
 use super::segment::{Segment, Storage};
 use super::streams::{Extent, Streams};
+use crate::log::Disk;
 use crate::machine::GroupId;
 use crate::partition::Defect;
 use crate::storage::{Area, StorageError, key_range, prefix_end};
@@ -24,7 +26,7 @@ pub(super) struct Recovered {
     pub(super) strays: Vec<Arc<Segment>>,
 }
 
-pub(super) fn recover(storage: &Storage) -> Result<Recovered, StorageError> {
+pub(super) fn recover(storage: &Storage, may_cut: bool) -> Result<Recovered, StorageError> {
     let mut files = BTreeMap::new();
     let mut streams = Vec::new();
     for (group, prefix, value) in list_streams(storage)? {
@@ -34,27 +36,33 @@ pub(super) fn recover(storage: &Storage) -> Result<Recovered, StorageError> {
         let extents = stored.into_iter().map(|extent| {
             let id = SegmentId { group, number: extent.segment };
             let segment = files.entry(id).or_insert_with(|| Segment::new(id, extent.file_bytes));
+            segment.raise_end_number(extent.numbers.end);
             Extent::closed(extent.numbers, Arc::clone(segment))
         });
         streams.push((prefix, extents.collect()));
     }
-    let names = storage.disk.list().map_err(|error| StorageError::Engine {
-        message: format!("listing the segment files: {error}"),
-        full: false,
-    })?;
     let mut strays = BTreeMap::new();
-    for id in names.iter().filter_map(|name| SegmentId::from_file_name(name)) {
+    for id in list_files(&*storage.disk)? {
         if !files.contains_key(&id) && !storage.has_defect(Defect::KeepUnknownSegments) {
             // The empty file keeps its number in use until a flush has deleted its index.
-            let unknown = if has_records(storage, id.group) { &mut files } else { &mut strays };
+            let unknown =
+                if may_cut && has_records(storage, id.group) { &mut files } else { &mut strays };
             unknown.insert(id, Segment::new(id, 0));
         }
     }
-    files.values().try_for_each(|segment| cut(storage, segment))?;
+    files.values().try_for_each(|segment| check_length(storage, segment, may_cut))?;
     files.extend(strays.clone());
     let next_segment = files.keys().map(|id| id.number + 1).max().unwrap_or(0);
     let streams = Streams::new(streams, next_segment, storage.options.segment_bytes);
     Ok(Recovered { streams, files, strays: strays.into_values().collect() })
+}
+
+pub(super) fn list_files(disk: &dyn Disk) -> Result<Vec<SegmentId>, StorageError> {
+    let names = disk.list().map_err(|error| StorageError::Engine {
+        message: format!("listing the segment files: {error}"),
+        full: false,
+    })?;
+    Ok(names.iter().filter_map(|name| SegmentId::from_file_name(name)).collect())
 }
 
 type StreamRow = (GroupId, Vec<u8>, Vec<u8>);
@@ -87,13 +95,13 @@ fn has_records(storage: &Storage, group: GroupId) -> bool {
     scanned.is_ok() && has_records
 }
 
-/// Cuts a file to its stored length.
-fn cut(storage: &Storage, segment: &Segment) -> Result<(), StorageError> {
+/// Reports a file that is shorter than its stored length. With `may_cut`, it cuts a longer one.
+fn check_length(storage: &Storage, segment: &Segment, may_cut: bool) -> Result<(), StorageError> {
     let id = segment.id();
     let stored = segment.file_bytes();
     let length = storage.disk.open(&id.file_name()).and_then(|file| {
         let length = file.len()?;
-        if length > stored && !storage.has_defect(Defect::KeepSegmentTails) {
+        if length > stored && may_cut && !storage.has_defect(Defect::KeepSegmentTails) {
             file.truncate(stored)?;
         }
         Ok(length)
@@ -101,12 +109,17 @@ fn cut(storage: &Storage, segment: &Segment) -> Result<(), StorageError> {
     let error = match length {
         Ok(length) if length >= stored => return Ok(()),
         Ok(_) if storage.has_defect(Defect::TrustShortSegment) => return Ok(()),
-        Ok(length) => storage.report_damage(id, &format!("has {length} bytes instead of {stored}")),
-        Err(error) => storage.read_error(id, error),
+        Ok(length) => id.damage_error(&format!("has {length} bytes instead of {stored}")),
+        Err(error) => id.read_error(error),
     };
     if !matches!(error, StorageError::Damaged(_)) {
         return Err(error);
     }
     tracing::error!(partition = %id.group, %error, "events are lost on this node");
+    let damage = storage.records.damaged_groups();
+    // In the only copy, the first scan notes the range of the events.
+    if !damage.is_only_copy(id.group) {
+        damage.insert(id.group);
+    }
     Ok(())
 }

@@ -2,26 +2,23 @@
 //!
 //! The file is a sequence of rows, `checksum (4) | length of the value (4) | number (8) | value`, all big-endian. The
 //! checksum is a CRC-32C of the segment's number, the row's offset and the rest of the row, so it also finds rows at a
-//! wrong place.
+//! wrong place. The record store has the checksum of the first row, which tells the file from those of other nodes and hubs.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::SegmentOptions;
 use super::keys::SegmentId;
-use crate::log::disk::{Disk, DiskFile, is_full};
+use crate::log::disk::{Disk, is_full};
 use crate::partition::Defect;
 use crate::storage::{Area, StateStore, StorageError};
 
-const CHECKSUM_BYTES: usize = 4;
-const HEADER_BYTES: usize = 16;
-/// A cursor doubles the size of its reads up to this.
-const READ_AHEAD_BYTES_MAX: u64 = 256 << 10;
+pub(super) const CHECKSUM_BYTES: usize = 4;
+pub(super) const HEADER_BYTES: usize = 16;
 
 /// The places where a store keeps its rows.
 pub(super) struct Storage {
@@ -34,21 +31,21 @@ impl Storage {
     pub(super) fn has_defect(&self, defect: Defect) -> bool {
         self.options.defects.has(defect)
     }
+}
 
-    /// Reports the group of a segment as damaged.
-    pub(super) fn report_damage(&self, id: SegmentId, what: &str) -> StorageError {
-        self.records.damaged_groups().insert(id.group);
-        StorageError::Damaged(format!("segment file {} {what}", id.file_name()))
+impl SegmentId {
+    pub(super) fn damage_error(self, what: &str) -> StorageError {
+        StorageError::Damaged(format!("segment file {} {what}", self.file_name()))
     }
 
     /// A missing file, an unreadable sector and a damaged inode are damage. Other errors, such as too many open files, may
     /// pass.
-    pub(super) fn read_error(&self, id: SegmentId, error: io::Error) -> StorageError {
+    pub(super) fn read_error(self, error: io::Error) -> StorageError {
         match error.raw_os_error() {
             Some(libc::ENOENT | libc::EIO | libc::EUCLEAN | libc::EBADMSG) => {
-                self.report_damage(id, &format!("cannot be read: {error}"))
+                self.damage_error(&format!("cannot be read: {error}"))
             }
-            _ => file_error(id, error),
+            _ => file_error(self, error),
         }
     }
 }
@@ -82,7 +79,7 @@ impl Row {
     }
 }
 
-fn checksum(id: SegmentId, offset: u64, rest: &[u8]) -> u32 {
+pub(super) fn checksum(id: SegmentId, offset: u64, rest: &[u8]) -> u32 {
     let place = u128::from(id.number) << 64 | u128::from(offset);
     crc32c::crc32c_append(crc32c::crc32c(&place.to_be_bytes()), rest)
 }
@@ -90,6 +87,9 @@ fn checksum(id: SegmentId, offset: u64, rest: &[u8]) -> u32 {
 pub(super) struct Segment {
     id: SegmentId,
     tail: Mutex<Tail>,
+    first_checksum: OnceLock<Option<u32>>,
+    /// For the offsets of damaged rows, that of the next intact one.
+    pub(super) holes: Mutex<BTreeMap<u64, u64>>,
 }
 
 struct Tail {
@@ -97,6 +97,7 @@ struct Tail {
     file_bytes: u64,
     /// The rows after them.
     rows: VecDeque<Row>,
+    end_number: u64,
 }
 
 impl Tail {
@@ -107,7 +108,8 @@ impl Tail {
 
 impl Segment {
     pub(super) fn new(id: SegmentId, file_bytes: u64) -> Arc<Self> {
-        Arc::new(Self { id, tail: Mutex::new(Tail { file_bytes, rows: VecDeque::new() }) })
+        let tail = Mutex::new(Tail { file_bytes, rows: VecDeque::new(), end_number: 0 });
+        Arc::new(Self { id, tail, first_checksum: OnceLock::new(), holes: Mutex::default() })
     }
 
     pub(super) fn id(&self) -> SegmentId {
@@ -130,6 +132,7 @@ impl Segment {
         let mut tail = self.tail.lock();
         let offset = tail.bytes();
         tail.rows.push_back(Row { number, offset, value });
+        tail.end_number = number + 1;
         bytes
     }
 
@@ -150,128 +153,36 @@ impl Segment {
         drop(written);
     }
 
-    /// Returns a cursor at a row shortly before `number`, or at this row. The segment must have such a row.
-    pub(super) fn seek<'a>(
-        &'a self,
-        storage: &'a Storage,
-        number: u64,
-    ) -> Result<Cursor<'a>, StorageError> {
-        let in_memory = {
-            let rows = &self.tail.lock().rows;
-            let before = rows.partition_point(|row| row.number <= number).checked_sub(1);
-            before.map(|place| rows[place].offset)
-        };
-        let offset = match in_memory {
-            Some(offset) => offset,
-            None => self.search_index(storage, number)?,
-        };
-        Ok(Cursor {
-            storage,
-            segment: self,
-            offset,
-            file: None,
-            buffer: Bytes::new(),
-            read_ahead: storage.options.block_bytes,
+    /// The number after that of the last row.
+    pub(super) fn end_number(&self) -> u64 {
+        self.tail.lock().end_number
+    }
+
+    /// Notes that the file has rows up to this number.
+    pub(super) fn raise_end_number(&self, number: u64) {
+        let mut tail = self.tail.lock();
+        tail.end_number = tail.end_number.max(number);
+    }
+
+    /// The number and the offset of the last row in memory that is not after `number`.
+    pub(super) fn find_unwritten(&self, number: u64) -> Option<(u64, u64)> {
+        let rows = &self.tail.lock().rows;
+        let row = &rows[rows.partition_point(|row| row.number <= number).checked_sub(1)?];
+        Some((row.number, row.offset))
+    }
+
+    /// The row at an offset, or `Some(None)` at the end. Returns `None` if the row is in the file.
+    pub(super) fn read_memory(&self, offset: u64) -> Option<Option<Row>> {
+        let tail = self.tail.lock();
+        let place = tail.rows.partition_point(|row| row.offset < offset);
+        (offset >= tail.file_bytes).then(|| tail.rows.get(place).cloned())
+    }
+
+    /// The checksum of the first row in the file, as it was written. Segments of version 0.2 have none.
+    pub(super) fn first_checksum(&self, storage: &Storage) -> Option<u32> {
+        *self.first_checksum.get_or_init(|| {
+            let value = storage.records.get(Area::Events, &self.id.checksum_key()).ok()??;
+            Some(u32::from_be_bytes(value.try_into().ok()?))
         })
-    }
-
-    fn search_index(&self, storage: &Storage, number: u64) -> Result<u64, StorageError> {
-        let from = self.id.index_key(0);
-        let to = self.id.index_key(number + 1);
-        let mut offset = None;
-        storage.records.scan_back(Area::Events, &from, &to, &mut |_, value| {
-            offset = value.try_into().ok().map(u64::from_be_bytes);
-            ControlFlow::Break(())
-        })?;
-        offset.ok_or_else(|| storage.report_damage(self.id, "has no index"))
-    }
-}
-
-/// Reads the rows of a segment in order.
-pub(super) struct Cursor<'a> {
-    storage: &'a Storage,
-    segment: &'a Segment,
-    /// Offset of the next row.
-    offset: u64,
-    /// Opened for each cursor, so that the open files do not grow with the streams.
-    file: Option<Arc<dyn DiskFile>>,
-    /// Bytes of the file from `offset` on.
-    buffer: Bytes,
-    read_ahead: u64,
-}
-
-impl Cursor<'_> {
-    /// Returns `None` after the last row.
-    pub(super) fn next_row(&mut self) -> Result<Option<Row>, StorageError> {
-        let row = match self.read_memory() {
-            Some(row) => row,
-            None => match self.read_file() {
-                Err(_) if self.storage.has_defect(Defect::SkipDamagedRows) => None,
-                row => Some(row?),
-            },
-        };
-        self.offset = row.as_ref().map_or(self.offset, Row::end);
-        Ok(row)
-    }
-
-    /// Returns `None` if the next row is in the file.
-    fn read_memory(&self) -> Option<Option<Row>> {
-        if !self.buffer.is_empty() {
-            return None;
-        }
-        let tail = self.segment.tail.lock();
-        let place = tail.rows.partition_point(|row| row.offset < self.offset);
-        (self.offset >= tail.file_bytes).then(|| tail.rows.get(place).cloned())
-    }
-
-    fn read_file(&mut self) -> Result<Row, StorageError> {
-        self.fill(HEADER_BYTES)?;
-        let mut header = &self.buffer[..HEADER_BYTES];
-        let expected = header.get_u32();
-        let bytes = HEADER_BYTES + header.get_u32() as usize;
-        let number = header.get_u64();
-        self.fill(bytes)?;
-        let mut row = self.buffer.split_to(bytes);
-        if checksum(self.segment.id, self.offset, &row[CHECKSUM_BYTES..]) != expected
-            && !self.storage.has_defect(Defect::IgnoreChecksum)
-        {
-            return Err(self.report_damage("has a wrong checksum"));
-        }
-        row.advance(HEADER_BYTES);
-        Ok(Row { number, offset: self.offset, value: row })
-    }
-
-    /// Reads until the buffer has at least this many bytes.
-    fn fill(&mut self, bytes: usize) -> Result<(), StorageError> {
-        if self.buffer.len() >= bytes {
-            return Ok(());
-        }
-        let left = self.segment.file_bytes().saturating_sub(self.offset);
-        if left < bytes as u64 {
-            return Err(self.report_damage("has a wrong length"));
-        }
-        let mut buffer = vec![0; left.min(bytes as u64 + self.read_ahead) as usize];
-        self.read_ahead = (2 * self.read_ahead).min(READ_AHEAD_BYTES_MAX);
-        let id = self.segment.id;
-        let count = self.read(&mut buffer).map_err(|error| self.storage.read_error(id, error))?;
-        if count < bytes {
-            return Err(self.report_damage("ends too early"));
-        }
-        buffer.truncate(count);
-        self.buffer = buffer.into();
-        Ok(())
-    }
-
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let file = match self.file.take() {
-            Some(file) => file,
-            None => self.storage.disk.open(&self.segment.id.file_name())?,
-        };
-        self.file.insert(file).read_at(self.offset, buffer)
-    }
-
-    fn report_damage(&self, what: &str) -> StorageError {
-        let what = format!("{what} in the row at offset {}", self.offset);
-        self.storage.report_damage(self.segment.id, &what)
     }
 }
