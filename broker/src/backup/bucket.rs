@@ -101,8 +101,10 @@ fn explain(error: impl Into<anyhow::Error>) -> io::Error {
         text = format!("{text}: {cause}");
     }
     if let Some((start, xml)) = text.split_once("<?xml") {
-        let code = xml.split("<Code>").nth(1).and_then(|rest| rest.split('<').next());
-        text = format!("{start}{}", code.unwrap_or_default());
+        // Other elements repeat the signature. Azure adds lines with ids to its message.
+        let parts =
+            ["<Code>", "<Message>"].map(|tag| xml.split(tag).nth(1)?.split(['<', '\n']).next());
+        text = format!("{start}{}", Vec::from_iter(parts.into_iter().flatten()).join(": "));
     }
     let hint = if text.contains("403 Forbidden") { FORBIDDEN_HINT } else { "" };
     let words = text.split(' ').map(|word| match word.split_once('?') {
@@ -161,5 +163,20 @@ impl Upload {
 impl Drop for Upload {
     fn drop(&mut self) {
         self.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_the_explanation_of_the_storage_but_no_token() {
+        let error = anyhow::anyhow!(
+            "PUT https://s3.test/b?sig=1 failed: <?xml version=\"1.0\"?><Error><Code>InvalidRequest</Code>\
+             <Message>A checksum is required\nRequestId:7</Message><SignatureProvided>2</SignatureProvided></Error>"
+        );
+        let expected = "PUT https://s3.test/b failed: InvalidRequest: A checksum is required";
+        assert_eq!(explain(error).to_string(), expected);
     }
 }

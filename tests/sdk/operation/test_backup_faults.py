@@ -4,6 +4,8 @@ import hashlib
 import os
 import signal
 import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
@@ -58,6 +60,31 @@ def test_a_backup_starts_again_when_the_leader_loses_power(hubs, tmp_path):  # n
             process.send_signal(signal.SIGCONT)
             errors = process.communicate(timeout=2 * LIMIT)[1]
     assert process.returncode == 0 and "starting again" in errors, errors
+
+
+def test_a_backup_outlasts_a_busy_bucket_with_object_lock(hubs, monkeypatch):  # noqa: F811
+    statuses = []
+
+    class Bucket(BaseHTTPRequestHandler):
+        def do_PUT(self):
+            self.rfile.read(int(self.headers["content-length"]))
+            statuses.append(400 if "x-amz-checksum-sha256" not in self.headers else 503 if len(statuses) < 6 else 200)
+            self.send_response(statuses[-1])
+            self.send_header("etag", '"1"')
+            self.send_header("content-length", "0")
+            self.end_headers()
+
+    hub = hubs(OneNodeHub, "hub", *ONE_PARTITION).start()
+    with HTTPServer(("127.0.0.1", 0), Bucket) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        monkeypatch.setenv("AWS_ENDPOINT", f"http://127.0.0.1:{server.server_port}")
+        for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION"):
+            monkeypatch.setenv(name, "test")
+        try:
+            backup(hub, "create", "s3://backups/hub.backup")
+        finally:
+            server.shutdown()
+    assert statuses == [503] * 6 + [200]
 
 
 def replace_in_backup(content, old, new):

@@ -8,7 +8,7 @@ use ironhub_net::outbound::{ObjectClient, Outbound};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::path::Path;
 use object_store::{
-    GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
+    BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt, RetryConfig,
 };
 
 use super::url::ContainerUrl;
@@ -20,8 +20,8 @@ use crate::remote::path;
 /// have almost 200 GiB.
 const PIECE_BYTES: usize = 4 << 20;
 
-/// No device waits for these requests, so they may be retried often and take longer.
-const RETRIES_MAX: usize = 5;
+/// No device waits for these requests, so they may be retried often and take longer. The pauses add up to some minutes.
+const RETRIES_MAX: usize = 40;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
 const STALL_TIME: Duration = Duration::from_secs(60);
 /// Time from the first attempt in which a request is retried. S3 refuses its signature afterwards.
@@ -142,7 +142,9 @@ pub(super) fn client(outbound: &Outbound) -> ObjectClient {
 }
 
 pub(super) fn retries() -> RetryConfig {
-    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIME, ..RetryConfig::default() }
+    // Each pause is random, up to this multiple of the last one. With the default of 2, the pauses hardly grow.
+    let backoff = BackoffConfig { base: 3.0, ..BackoffConfig::default() };
+    RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIME, backoff }
 }
 
 fn to_blob_error(error: object_store::Error) -> BlobError {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ironhub_client::percent;
 use ironhub_net::outbound::{ObjectClient, Outbound};
-use object_store::aws::AmazonS3Builder;
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::client::{HttpRequestBody, HttpService};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt};
@@ -29,8 +29,9 @@ impl Bucket {
         let client = client(outbound);
         if let Some(address) = url.strip_prefix("s3://") {
             let (bucket, path) = address.split_once('/').unwrap_or((address, ""));
-            let builder =
-                AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retries());
+            // A bucket with Object Lock refuses uploads without a checksum.
+            let builder = AmazonS3Builder::from_env().with_checksum_algorithm(Checksum::SHA256);
+            let builder = builder.with_bucket_name(bucket).with_retry(retries());
             let objects = Arc::new(builder.with_http_connector(client.clone()).build()?);
             return Ok((Self { objects, container: None, client }, path.into()));
         }

@@ -1,6 +1,7 @@
 //! The HTTP client with which `object_store` accesses external storage accounts.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -23,11 +24,17 @@ const ERROR_CODE: &str = "x-ms-error-code";
 /// A firewall may have forgotten a connection that was idle for longer.
 const IDLE_TIME: Duration = Duration::from_secs(90);
 
+/// Failed requests that are retried although no server has ever answered. The address is probably wrong then.
+const FIRST_RETRIES_MAX: u32 = 5;
+const HAS_ANSWERED: u32 = u32::MAX;
+
 /// An HTTP client that follows the rules of outbound requests.
 #[derive(Clone, Debug)]
 pub struct ObjectClient {
     client: Arc<http::HttpClient<Outbound>>,
     stall: Duration,
+    /// The number of failed requests, or [`HAS_ANSWERED`].
+    failures: Arc<AtomicU32>,
 }
 
 impl ObjectClient {
@@ -35,7 +42,11 @@ impl ObjectClient {
     /// progress.
     pub fn new(outbound: &Outbound, connect: Duration, stall: Duration) -> Self {
         let outbound = Outbound { connect_time: Some(connect), ..outbound.clone() };
-        Self { client: Arc::new(http::HttpClient::with_reuse(outbound, IDLE_TIME)), stall }
+        Self {
+            client: Arc::new(http::HttpClient::with_reuse(outbound, IDLE_TIME)),
+            stall,
+            failures: Arc::default(),
+        }
     }
 }
 
@@ -49,10 +60,19 @@ impl HttpConnector for ObjectClient {
 impl HttpService for ObjectClient {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let progress = Progress::default();
-        tokio::select! {
+        let result = tokio::select! {
             biased;
             response = self.exchange(request, &progress) => response.map_err(classify),
             stall = progress.wait_for_stall(self.stall) => Err(HttpError::new(HttpErrorKind::Timeout, stall)),
+        };
+        let Err(error) = result else {
+            self.failures.store(HAS_ANSWERED, Ordering::Relaxed);
+            return result;
+        };
+        let count = |failures| (failures < FIRST_RETRIES_MAX).then(|| failures + 1);
+        match self.failures.fetch_update(Ordering::Relaxed, Ordering::Relaxed, count) {
+            Err(FIRST_RETRIES_MAX) => Err(HttpError::new(HttpErrorKind::Unknown, error)),
+            Ok(_) | Err(_) => Err(error),
         }
     }
 }
