@@ -230,6 +230,7 @@ FIRING = [
     ("IronhubBackupOld", [("ironhub_backups_latest_timestamp_seconds", "-259200x60", "-86400x60")]),
     ("IronhubWritesLost", [('ironhub_losses_open{kind="writes"}', "1x60", "0x60")]),
     ("IronhubEventsLost", [('ironhub_losses_open{kind="events"}', "1x60", "0x60")]),
+    ("IronhubBackupOld", [("ironhub_backups_first_device_timestamp_seconds", "-259200x60", "0x60")]),
     ("IronhubFilesLost", [("ironhub_files_lost", "1x60", "0x60")]),
     ("IronhubFilesMissing", [("ironhub_files_missing", "3x60", "3x10 0x50")]),
     ("IronhubFilesDamaged", [("ironhub_files_damaged_total", "0x10 1x50", "1x60")]),

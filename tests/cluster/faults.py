@@ -311,11 +311,52 @@ def lost_disk(cluster, machine, random):
     return f"the disk of node {machine.number} is replaced by an empty one"
 
 
+def choose_file(machine, random):
+    """Returns a file of the log, the state or the events of a node. Each of the three is equally likely."""
+    folders = [sorted((machine.data / name).iterdir()) for name in ("log", "state", "events")]
+    folders = [[file for file in files if file.is_file() and file.stat().st_size] for files in folders]
+    return random.choice(random.choice([files for files in folders if files]))
+
+
+def stop_ahead_of_another(cluster, machine, random):
+    """Kills a node when it has confirmed writes that another node lacks. Returns that node, which is down too."""
+    behind = random.choice(cluster.others(machine))
+    behind.kill()
+    until(lambda: cluster.is_replaced(behind), f"the other nodes lead all partitions without node {behind.number}")
+    time.sleep(random.uniform(1, 3))
+    machine.kill()
+    return behind
+
+
+@fault("truncated-file", "a file of a node loses its end while another node is behind", 0, 4, outage=HUB)
+def truncated_file(cluster, machine, random):
+    behind = stop_ahead_of_another(cluster, machine, random)
+    file = choose_file(machine, random)
+    data = file.read_bytes()
+    length = random.randrange(len(data.rstrip(b"\0")) or 1)
+    is_zeroed = random.random() < 0.5
+    file.write_bytes(data[:length].ljust(len(data) if is_zeroed else 0, b"\0"))
+    what = "is zeroed from" if is_zeroed else "is cut at"
+    return (
+        f"{file.parent.name}/{file.name} of node {machine.number} {what} byte {length}; node {behind.number} is behind"
+    )
+
+
+@fault("old-file", "a file of a node is set back to an older copy while another node is behind", 0, 4, outage=HUB)
+def old_file(cluster, machine, random):
+    machine.pause()
+    file = choose_file(machine, random)
+    data = file.read_bytes()
+    machine.resume()
+    behind = stop_ahead_of_another(cluster, machine, random)
+    file.write_bytes(data)
+    return f"{file.parent.name}/{file.name} of node {machine.number} is set back; node {behind.number} is behind"
+
+
 @fault("flipped-bit", "one bit changes in a file of a node that is down", 0, 4, outage=NODE)
 def flipped_bit(cluster, machine, random):
     machine.kill()
-    files = sorted(file for folder in ("log", "state", "events") for file in (machine.data / folder).iterdir())
-    file = random.choice([file for file in files if file.is_file() and file.stat().st_size])
+    file = choose_file(machine, random)
     data = bytearray(file.read_bytes())
     bit = random.randrange(8)
     # The rest of a segment of the log is empty.
@@ -398,6 +439,18 @@ def old_disk(cluster, machine, random):
     machine.kill()
     machine.disk.set_back()
     return f"the disk of node {machine.number} is set back to an older copy"
+
+
+# A node that has seen the lost writes keeps running. Without one, no protocol could keep them.
+@fault("old-disk-ahead", "a node's disk is set back to an older copy while another node is behind", 0, 4, outage=HUB)
+def old_disk_ahead(cluster, machine, random):
+    machine.kill()
+    machine.disk.copy()
+    machine.start(wait=False)
+    cluster.until_whole(f"a copy of the disk of node {machine.number}")
+    behind = stop_ahead_of_another(cluster, machine, random)
+    machine.disk.set_back()
+    return f"the disk of node {machine.number} is set back to an older copy; node {behind.number} is behind"
 
 
 @fault("clocks-at-start", "nodes start with a wrong clock", 3, 8, outage=HUB)

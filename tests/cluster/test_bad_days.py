@@ -336,6 +336,30 @@ def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
     assert cluster.verify().returncode == 0
 
 
+def test_node_with_writes_that_an_old_disk_has_undone_is_replaced_and_reported(cluster, device):
+    old, witness, lagging = cluster.machines
+    cluster.verify()
+    lagging.kill()
+    old.kill()
+    old.disk.copy()
+    old.start(wait=False)
+    for _ in range(10):
+        until(lambda: send(device, b"lost", witness.address) == 204, "two nodes store a message")
+    witness.kill()
+    old.kill()
+    old.disk.set_back()
+    for machine in (old, lagging):
+        machine.start(wait=False)
+    until(lambda: send(device, b"new", old.address) == 204, "the two other nodes store a message", 60)
+    witness.start(wait=False)
+    until(lambda: "contradicts the leader" in witness.log.read_text(errors="replace"), cluster.tail)
+    cluster.until_whole("two histories")
+    until(lambda: "old disk" in cluster.command("status", check=False).stdout, "the loss is a problem")
+    until_good(cluster)
+    cluster.verify()
+    assert {eventhub.body(event) for event in eventhub.of_device(eventhub.read_all(cluster), device.id)} == {b"new"}
+
+
 def recover(machine, *options):
     """Runs `ironhub cluster recover` on the data of a stopped node."""
     command = [os.environ["IRONHUB_BIN"], "cluster", "recover", "--data-dir", machine.data, "--json", *options]

@@ -52,6 +52,7 @@ def test_a_recovery_is_refused_if_another_node_has_a_better_copy(cluster, device
     outdated.start(wait=False)
     until(lambda: (outdated.status() or {}).get("nodes"), "the node with the older copy has started")
     assert [missing["node"] for missing in recover(newer, "--partition", "0")["missing_nodes"]] == [stopped.number]
+    assert f"node {stopped.number} may have a newer copy" in refuse_recovery(cluster, newer)
     cluster.heal()
     cluster.until_whole("a refused recovery")
     assert b"kept" in read_bodies(cluster)
@@ -89,7 +90,7 @@ def test_the_hub_continues_after_the_loss_of_all_voters(cluster, device):
         # Otherwise the three would found another hub.
         machine.join_through(cluster.machines)
     learner.kill()
-    recover(learner, "--partition", "system", "--yes")
+    recover(learner, "--partition", "system", "--yes", "--force")
     cluster.heal()
     until(lambda: len(cluster.status()["partitions"][SYSTEM]["replicas"]) == 3, "three voters of the system partition")
     until(first.ready, "a node is ready without the lost partition")

@@ -306,6 +306,9 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
     } else if nodes.is_empty() {
         problems.push("the node does not belong to a hub yet".into());
     }
+    if let count @ 1.. = status.awaited_nodes {
+        problems.push(format!("{count} nodes of the join list have yet to join the hub"));
+    }
     let mut changing = Vec::new();
     for partition in &status.partitions {
         let PartitionStatus { name, replicas: voters, learners, .. } = partition;
@@ -324,11 +327,21 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             // Until the end of the change is on their disks, not every majority could continue after a crash.
             changing.push(name);
         }
-        for node in &partition.failed {
+        for node in &partition.damaged {
+            let next = if nodes.len() < 3 {
+                "`ironhub status` says what is lost"
+            } else {
+                "the hub replaces it if the others are intact"
+            };
+            problems.push(format!(
+                "the replica of partition {name} on node {node} runs with damaged data; {next}"
+            ));
+        }
+        for node in partition.failed.difference(&partition.damaged) {
             let problem = "has stopped; the log of the node contains the reason";
             problems.push(format!("the replica of partition {name} on node {node} {problem}"));
             if nodes.len() == 1 {
-                let advice = "if its data is damaged, restore the data directory from a backup";
+                let advice = "if its records are damaged, restore the data directory from a backup";
                 problems.push(format!("no other node has a copy of partition {name}: {advice}"));
             }
         }
@@ -338,6 +351,9 @@ fn problems(status: &ClusterStatus) -> Vec<String> {
             "the replicas of partition {} are still changing",
             join_ids(changing, ", ")
         ));
+    }
+    if problems.is_empty() && !status.is_ready() {
+        problems.push("the hub is starting".into());
     }
     problems
 }
@@ -511,6 +527,11 @@ mod tests {
         assert!(!is_complete(status(&[Up, Up, Up], &[1, 2], &[3], &[])));
         assert!(!is_complete(status(&[Up, Up, Down], &[1, 2, 3], &[], &[])));
         assert!(!is_complete(ClusterStatus::default()));
+        assert!(!is_complete(ClusterStatus { awaited_nodes: 2, ..status(&[Up], &[1], &[], &[]) }));
+        assert!(!is_complete(ClusterStatus {
+            hub: Readiness::Starting,
+            ..status(&[Up], &[1], &[], &[])
+        }));
         let mut changing = status(&[Up, Up, Up], &[1, 2, 3], &[], &[]);
         changing.partitions[0].changing = true;
         assert!(!is_complete(changing));

@@ -53,10 +53,12 @@ pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
     } else {
         print_result(&summary, "created", args.shared.json)?;
     }
-    match args.keep {
-        Some(keep) if summary.is_complete() => target.delete_old(&name, keep.get())?,
-        Some(_) => eprintln!("warning: older backups are kept, because this one lacks files"),
-        None => {}
+    anyhow::ensure!(
+        summary.is_complete(),
+        "the backup is stored and can be restored, but lacks the data named above; no older backup was deleted"
+    );
+    if let Some(keep) = args.keep {
+        target.delete_old(&name, keep.get())?;
     }
     Ok(())
 }

@@ -103,7 +103,7 @@ impl<'a> Verifier<'a> {
 }
 
 fn describe(Missing { file, reason }: &Missing) -> String {
-    format!("the file {file:?} is not in the backup: {reason}")
+    format!("not in the backup: {file}: {reason}")
 }
 
 /// The host name, the time of the backup, and the numbers of devices and events.
@@ -122,7 +122,7 @@ fn count(number: u64, noun: &str) -> String {
 }
 
 impl Summary {
-    /// Whether the backup has the files of all nodes.
+    /// Whether the backup has all files, events and messages.
     pub(super) fn is_complete(&self) -> bool {
         self.missing.is_empty()
     }
@@ -141,7 +141,7 @@ impl Summary {
             count(self.header.large_blobs, "large file"),
             count(self.header.partitions.into(), "partition"),
             HumanBytes(self.bytes),
-            if self.is_complete() { "" } else { "; some files are missing" },
+            if self.is_complete() { "" } else { "; some data is missing" },
         )
     }
 

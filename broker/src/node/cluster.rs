@@ -345,12 +345,13 @@ fn report_replica(
     partition: PartitionId,
     status: &GroupStatus,
 ) -> Option<ReplicaReport> {
+    let skips_events = replicas.store().damaged_groups().has_skipped(partition.group());
     ReplicaState::of(status).map(|replica| ReplicaReport {
         partition,
         replica: replica.id.0,
-        failed: status.failure.is_some() || status.damaged,
+        failed: status.failure.is_some() || status.damaged || skips_events,
         damaged: replica.is_damaged,
-        partly_damaged: replica.is_partly_damaged,
+        partly_damaged: replica.is_partly_damaged || skips_events,
         empty: replica.is_empty,
         term: status.leadership.term,
         applied: status.applied,

@@ -5,6 +5,7 @@ pub mod backup;
 mod cluster;
 mod duties;
 mod keys;
+mod lost_writes;
 mod members;
 mod peers;
 mod process;
@@ -87,11 +88,6 @@ async fn serve(config: Config) -> anyhow::Result<()> {
         ca_file: config.data_dir.join("ca.pem"),
         draining,
     }))?;
-    if let Err(error) = listeners.write_addresses(&config.data_dir) {
-        let error = format!("{error:#}");
-        tracing::warn!(error, "commands may not find this node without --admin; will try again");
-        actix_rt::spawn(retry_addresses(listeners.clone(), config.clone()));
-    }
     for (name, address) in &listeners.addresses()? {
         tracing::info!(%address, "listening for {name}");
     }
@@ -185,13 +181,6 @@ async fn serve(config: Config) -> anyhow::Result<()> {
             tracing::info!("the node has stopped");
             Ok(())
         }
-    }
-}
-
-/// The node does not need `listeners.json` itself, so a full disk must not keep it from voting and deleting old events.
-async fn retry_addresses(listeners: Arc<Listeners>, config: Arc<Config>) {
-    while listeners.write_addresses(&config.data_dir).is_err() {
-        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 

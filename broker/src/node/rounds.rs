@@ -1,13 +1,13 @@
 //! The periodic exchange between the nodes. The system leader asks each node for a report, and each node asks the system leader for a
 //! summary. So the work of the other nodes does not grow with their number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
-use ironhub_cluster::placement::{MoveCause, NodeRole};
+use ironhub_cluster::placement::{MoveCause, NodeRole, REPLICAS};
 use ironhub_domain::clock_history::ClockHistory;
 use ironhub_domain::ids::NodeId;
 use ironhub_domain::time::UnixMs;
@@ -123,6 +123,7 @@ impl Coordinator {
         follow_clocks(&membership, &reports);
         if is_ready {
             upgrade::finalize_if_alone(cluster, &membership).await;
+            super::backup::note_first_device(cluster, &survey).await;
         }
         let moves =
             match self.planner.step(cluster, &survey, &mut stored, layout.visible() as usize).await
@@ -144,10 +145,12 @@ impl Coordinator {
         });
         // A doubling may have begun during the survey. With its partitions and the old layout, it would seem complete.
         let newest = cluster.replicas().load_layout()?;
-        cluster.overview().publish(
-            status::cluster(is_ready, &survey, &table, moves, Some(&newest)),
-            rooms.collect(),
-        );
+        let mut status = status::cluster(is_ready, &survey, &table, moves, Some(&newest));
+        if !membership.is_replicated {
+            let listed = BTreeSet::from_iter(&cluster.config().cluster.join).len();
+            status.awaited_nodes = listed.min(REPLICAS).saturating_sub(membership.nodes.len());
+        }
+        cluster.overview().publish(status, rooms.collect());
         if let Err(error) = placement::reconcile(cluster, &survey, &table, &mut self.balancer).await
         {
             tracing::warn!(%error, "the replicas cannot be changed, will try again");

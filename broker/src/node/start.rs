@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::time::Duration;
 
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::limits::FLUSH_BYTES;
-use ironhub_cluster::partition::{NoPeers, Node, NodeConfig};
+use ironhub_cluster::partition::{NoPeers, Node, NodeConfig, StateFit};
+use ironhub_domain::ids::PartitionId;
 use ironhub_peer::{ClusterPort, Member, Members, PortConfig};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::sync::watch;
@@ -22,9 +24,9 @@ use super::members::identity::NodeFile;
 use super::members::membership::Membership;
 use super::process::storage;
 use super::replicas::survey::Survey;
-use super::replicas::{comparison, leader_log};
+use super::replicas::{comparison, damage, leader_log};
 use super::runner::Runner;
-use super::{rounds, tasks};
+use super::{lost_writes, rounds, tasks};
 use crate::clock;
 use crate::config::{ClusterConfig, Config, ListenAddr};
 use crate::frontends::Listeners;
@@ -64,11 +66,16 @@ pub(super) async fn start(
     admin: &Admin,
 ) -> anyhow::Result<Started> {
     let socket = bind(&config.cluster)?;
-    let (log, store) = storage::open_for_node(&config)?;
+    let scan = storage::scan_for_node(&config)?;
+    let known = NodeFile::read_for_start(&config, scan.has_log())?;
+    // The steps above refuse a data directory without changing it.
+    write_addresses(&listeners, &config);
+    let (log, store) = scan.open_for_node()?;
     // The authority proves to the other nodes who this one is, so it cannot come from them.
     let has_authority = SharedFiles::load(&*store)?.restore_authority(&config.data_dir)?;
     let has_log = !log.groups().is_empty();
-    let node_file = NodeFile::open(&config, socket.as_ref(), has_log, has_authority).await?;
+    let node_file = NodeFile::open(&config, known, socket.as_ref(), has_log, has_authority).await?;
+    lost_writes::complete_jumps(&config.data_dir, &node_file, &log, &store).await?;
     secrets::create(&config.data_dir)?;
     if socket.is_some() {
         secrets::create_join_token(&config, node_file.incarnation == 0)?;
@@ -102,11 +109,26 @@ pub(super) async fn start(
     actix_rt::spawn(rounds::run(cluster.clone()));
     actix_rt::spawn(super::members::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
+    actix_rt::spawn(damage::check_after_start(cluster.clone()));
+    actix_rt::spawn(damage::run(cluster.clone()));
     actix_rt::spawn(cluster.files().clone().run(clock::sleep_aligned));
     actix_rt::spawn(leader_log::run(cluster.clone()));
     actix_rt::spawn(tasks::compare_settings(cluster.clone(), config.hub.clone()));
     let runner = create_runner(config, listeners, &cluster, place)?;
     Ok(Started { node, cluster, port, members: members_sender, runner })
+}
+
+/// The node does not need `listeners.json` itself, so a full disk must not keep it from voting and deleting old events.
+fn write_addresses(listeners: &Arc<Listeners>, config: &Config) {
+    let Err(error) = listeners.write_addresses(&config.data_dir) else { return };
+    let error = format!("{error:#}");
+    tracing::warn!(error, "commands may not find this node without --admin; will try again");
+    let (listeners, dir) = (listeners.clone(), config.data_dir.clone());
+    actix_rt::spawn(async move {
+        while listeners.write_addresses(&dir).is_err() {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    });
 }
 
 fn start_port(
@@ -143,6 +165,17 @@ fn start_replicas(
     let log_bytes = storage::log_bytes(config)?;
     node_config.engine.log_bytes_kept = log_bytes;
     node_config.engine.flush_bytes = FLUSH_BYTES.min(log_bytes / 4);
+    // No hub can run then. If the other partitions compacted their logs, the right state could not be put back.
+    let system = PartitionId::System.group();
+    if node_file.is_alone()
+        && let Some(known) = log.group(system)
+        && matches!(
+            StateFit::of(system, &known, &**cluster.replicas().store()),
+            StateFit::Behind | StateFit::Missing
+        )
+    {
+        node_config.engine.keeps_log = true;
+    }
     match port {
         Some(port) => cluster.replicas().start(node_config, log, port.transport()),
         None => cluster.replicas().start(node_config, log, NoPeers),

@@ -41,7 +41,7 @@ pub(super) async fn follow_members(cluster: Arc<Cluster>, members: watch::Sender
 fn load_members(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) -> anyhow::Result<()> {
     let Some((membership, _)) = cluster.members().load()? else { return Ok(()) };
     cluster.replicas().load_layout();
-    metrics::backups::set_latest(membership.latest_backup);
+    metrics::backups::set_times(membership.latest_backup, membership.first_device);
     cluster.files().set_layout(membership.file_layout());
     let current = cluster.members().remember(&membership)?;
     members.send_if_modified(|known| {

@@ -232,7 +232,7 @@ fn put<R: Record>(key: Key<R>, record: &R) -> Change {
     Change::Put(Area::Records, key.bytes, record.encode())
 }
 
-fn read_event_logs(
+pub(super) fn read_event_logs(
     view: &dyn StateView,
     partition: PartitionId,
 ) -> Result<BTreeMap<Stream, EventLog>, StorageError> {

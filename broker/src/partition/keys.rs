@@ -247,6 +247,11 @@ pub(super) fn event_row(partition: PartitionId, stream: Stream, sequence: u64) -
     }
 }
 
+/// Returns the event log from the key of an event row.
+pub(super) fn event_row_stream(key: &[u8]) -> Option<Stream> {
+    event_log_stream(key.split_last_chunk::<8>()?.0)
+}
+
 /// Returns the sequence number from the key of an event row: its last 8 bytes.
 pub(super) fn event_row_sequence(key: &[u8]) -> Option<u64> {
     key.get(5..).and_then(<[u8]>::last_chunk).copied().map(u64::from_be_bytes)

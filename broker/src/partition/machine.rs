@@ -166,6 +166,26 @@ impl PartitionMachine {
         }
     }
 
+    /// A copy can bring the first counters of the built-in log; see [`split::inherit_gap`]. A log that has begun keeps its own.
+    fn apply_split(
+        &mut self,
+        step: SplitStep,
+        tx: &mut StateTx<'_>,
+    ) -> Result<Outcome, StorageError> {
+        let outcome = split::apply(step, self.partition, tx)?;
+        let key = keys::event_log(self.partition, Stream::BUILT_IN);
+        match tx.read(&key)? {
+            Some(copied) if self.logs.built_in == EventLog::default() => {
+                self.logs.built_in = copied
+            }
+            Some(copied) if copied != self.logs.built_in => {
+                tx.put(key.bytes, self.logs.built_in.encode())
+            }
+            Some(_) | None => {}
+        }
+        Ok(outcome)
+    }
+
     /// Applies a change together with its events. If the change is refused, the events are not stored. The outcome is
     /// that of the change.
     fn bundle(
@@ -217,7 +237,7 @@ impl StateMachine for PartitionMachine {
             } else if command.first().is_some_and(|kind| SPLIT_STEPS.contains(kind)) {
                 let step = SplitStep::decode(command)
                     .ok_or_else(|| ApplyError::UnknownCommand("invalid step of a split".into()))?;
-                split::apply(step, self.partition, tx)?
+                self.apply_split(step, tx)?
             } else {
                 self.change(command, command, tx)?
             });

@@ -124,7 +124,8 @@ impl EventReader {
     }
 
     /// Returns the events from `sequence` on, or from the oldest available event: at most `events_max`, and no further
-    /// event after `bytes_max` bytes of messages and model ids. The result is empty only if there are no events yet.
+    /// event after `bytes_max` bytes of messages and model ids. The result is empty only if there are no events yet, or
+    /// if the only copy of all of them is [damaged](super::hole).
     pub fn read(
         &self,
         sequence: u64,
@@ -156,10 +157,34 @@ impl EventReader {
         }
     }
 
+    /// Like [`Self::search`], for deletions: the result is not behind a [hole](super::hole) whose events may still be wanted.
+    pub(super) fn find_row(
+        &self,
+        log: &EventLog,
+        wanted: impl Fn(&RowHeader) -> bool,
+    ) -> Result<(u64, u64), StorageError> {
+        let found = self.search(log, &wanted)?;
+        let end = RowHeader {
+            first_sequence: log.next_sequence,
+            count: 0,
+            first_offset: log.next_offset,
+            last_offset: log.last_offset,
+            last_enqueued: log.last_enqueued,
+        };
+        if found.0 <= log.first_sequence || found.0 == log.next_sequence && !wanted(&end) {
+            return Ok(found);
+        }
+        Ok(match self.row_at(log, found.0 - 1)? {
+            Some(row) if log.count(row.end()..found.0) == 0 => found,
+            Some(row) => (row.first_sequence, row.first_offset),
+            None => (log.first_sequence, log.first_offset),
+        })
+    }
+
     /// Finds the first row for which `wanted` is true. Returns its first sequence number and its offset, or the end of
     /// the log. Once `wanted` is true for a row, it must be true for all later rows. Damaged rows cause an error only if
     /// the result may be one of them.
-    pub(super) fn find_row(
+    fn search(
         &self,
         log: &EventLog,
         wanted: impl Fn(&RowHeader) -> bool,
@@ -204,7 +229,7 @@ impl EventReader {
         wanted: impl Fn(&RowHeader) -> bool,
         in_batch: impl Fn(&RowBatch) -> Result<Option<u64>, StorageError>,
     ) -> Result<u64, StorageError> {
-        let (sequence, _) = self.find_row(log, wanted)?;
+        let (sequence, _) = self.search(log, wanted)?;
         let Some(value) = self.store.get(Area::Events, &self.key(sequence))? else {
             return Ok(sequence);
         };
@@ -234,7 +259,7 @@ impl EventReader {
     }
 }
 
-fn read_header(key: &[u8], value: &[u8]) -> Result<RowHeader, StorageError> {
+pub(super) fn read_header(key: &[u8], value: &[u8]) -> Result<RowHeader, StorageError> {
     let sequence = keys::event_row_sequence(key)
         .ok_or_else(|| damage_error("event row", "invalid key length"))?;
     RowHeader::read(sequence, value)

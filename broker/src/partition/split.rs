@@ -16,7 +16,7 @@ use ironhub_domain::device::{DeviceIdentity, Presence};
 use ironhub_domain::document::Document;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::job::JobStatistics;
-use ironhub_domain::partition::{KeyHash, Outcome, Split};
+use ironhub_domain::partition::{KeyHash, Outcome, Split, Stream};
 
 use super::keys::kind::{self, Kind, SPLIT_RULES, SplitRule};
 use super::keys::{self, KeyRange};
@@ -73,6 +73,15 @@ pub(super) fn apply(
 
 fn put_rows(rows: Rows, tx: &mut StateTx<'_>) {
     rows.into_iter().for_each(|(key, value)| tx.put(key.into(), value.into()));
+}
+
+/// The row with which the event logs of the child begin after the last restore of the parent. The backup may be older than an earlier
+/// split, and consumers remember the numbers of that child.
+pub(crate) fn inherit_gap(store: &dyn StateStore, split: Split) -> Result<Rows, StorageError> {
+    let parent = store.read(&keys::event_log(split.parent, Stream::BUILT_IN))?;
+    let key = keys::event_log(split.child(), Stream::BUILT_IN).bytes;
+    let child = parent.filter(|log| log.generation() > 0).map(|log| log.new_sibling());
+    Ok(Vec::from_iter(child.map(|log| (key.into(), log.encode().into()))))
 }
 
 /// Reads the records of a parent in steps, for one of the two partitions of the split.

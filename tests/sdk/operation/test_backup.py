@@ -242,7 +242,7 @@ def test_files_of_a_stopped_node_are_included_and_lost_files_are_listed(hubs, tm
         next(node.data.glob("blobs/files/*/*")).write_bytes(b"")
     (tmp_path / "backups").mkdir()
     (tmp_path / "backups" / old_name(hub)).touch()
-    partial = backup(hub.leading(), "create", tmp_path / "backups", "--keep", "1", "--json")
+    partial = backup(hub.leading(), "create", tmp_path / "backups", "--keep", "1", "--json", expect=1)
     assert [it["file"] for it in json.loads(partial.stdout)["missing"]] == ["files/lost"]
     assert "files/lost" in partial.stderr and len(os.listdir(tmp_path / "backups")) == 2
     assert hub.registry.request("GET", "/backups").json["latest"] is None

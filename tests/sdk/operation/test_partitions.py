@@ -187,6 +187,11 @@ def test_a_backup_has_the_new_partitions(hub, tmp_path):
         double(restored)
         records = read_records(restored, devices)
         assert records.keys() == before[0].keys() and records["devices"] == before[0]["devices"]
+        # The old hub may have doubled after its backup, too, so no partition begins with 0.
+        for number in range(12):
+            eventhub.send(restored.device(f"new-{number}"), 1)
+        new = [last for name, last in eventhub.last_numbers(restored).items() if name not in before[1] and last >= 0]
+        assert new and min(new) > 1 << 32
     finally:
         restored.stop()
         hub.start()

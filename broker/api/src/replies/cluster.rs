@@ -26,6 +26,9 @@ pub struct ClusterStatus<N = NodeStatus> {
     pub moves: Moves,
     #[serde(deserialize_with = "Option::deserialize")]
     pub doubling: Option<DoublingStatus>,
+    /// The number of nodes in the join list of a new hub that have yet to join it, up to its third node.
+    #[serde(default)]
+    pub awaited_nodes: usize,
     /// Weaknesses of a hub that works, each with advice.
     pub warnings: Vec<String>,
 }
@@ -263,8 +266,11 @@ pub struct PartitionStatus {
     pub behind: BTreeSet<NodeId>,
     /// A running node has yet to confirm the last change of the replicas.
     pub changing: bool,
-    /// The replicas that have stopped with an error.
+    /// The replicas that have stopped with an error, or are damaged.
     pub failed: BTreeSet<NodeId>,
+    /// The replicas that run although a part of their data is damaged.
+    #[serde(default)]
+    pub damaged: BTreeSet<NodeId>,
     pub term: u64,
     pub applied_index: u64,
 }
@@ -274,6 +280,14 @@ impl ClusterStatus {
     pub fn find_upgrade(&self) -> Option<ClusterVersion> {
         let programs = self.nodes.iter().filter_map(|node| node.version.as_ref()?.parse().ok());
         programs.max().filter(|newest| *newest > self.version)
+    }
+
+    /// Whether the hub is meant to have three nodes, and some data is not on three yet.
+    pub fn is_growing(&self) -> bool {
+        let lacks_voters = |partition: &PartitionStatus| {
+            partition.leader.is_some() && partition.replicas.len() < 3
+        };
+        self.awaited_nodes > 0 || self.nodes.len() >= 3 && self.partitions.iter().any(lacks_voters)
     }
 
     pub fn is_ready(&self) -> bool {
@@ -400,6 +414,7 @@ impl ClusterStatus {
             version: self.version,
             partitions: self.partitions,
             removed: self.removed,
+            awaited_nodes: self.awaited_nodes,
             moves: self.moves,
             doubling: self.doubling,
             warnings: self.warnings,

@@ -32,7 +32,8 @@ All three copies of partition 5 are lost. Start one of their nodes with an empty
   ironhub cluster recover --data-dir data --partition 5 --empty --yes
 
 With --partition, the hub deletes all other copies. The command therefore asks the running nodes
-first, and refuses if one has a better copy. Start all nodes that still have their data before it.
+first, and refuses if one has a better copy or does not answer. Start all nodes that still have
+their data before it. If a node is gone for good, run the command without --yes, and then add --force.
 
 Writes that only the lost copies had are lost. While two of three nodes can still start with their
 data, start them instead: then nothing is lost.";

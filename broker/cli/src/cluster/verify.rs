@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-use ironhub_api::replies::cluster::{ReplicaComparison, VerifiedFiles};
+use ironhub_api::replies::cluster::{ClusterStatus, ReplicaComparison, VerifiedFiles};
 use ironhub_client::{ClientError, RestClient};
 use serde_json::json;
 
@@ -21,12 +21,18 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 /// Returns the partitions whose replicas differ and the nodes with damaged files, with the reasons.
 pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> {
     let rest = args.source.connection.rest()?;
-    let partitions = compare_partitions(&rest).await?;
+    let status = rest.cluster().await?;
+    let partitions = compare_partitions(&rest, &status).await?;
     let files = verify_files(&rest).await?;
     let differ = partitions.iter().filter(|partition| !partition.equal);
     let mut problems: Vec<String> = differ
         .map(|partition| format!("partition {}: {}", partition.name, escape(&partition.reason)))
         .collect();
+    if status.is_growing() || partitions.is_empty() {
+        problems.push(
+            "not all replicas exist yet; wait until `ironhub cluster status` exits with 0".into(),
+        );
+    }
     for VerifiedFiles { id, failed, reason, .. } in &files {
         if let Some(reason) = reason {
             problems.push(format!("the files of node {id} were not verified: {}", escape(reason)));
@@ -48,13 +54,15 @@ pub(super) async fn run(args: &ReportArgs) -> Result<Vec<String>, CommandError> 
 }
 
 /// Returns the result of each partition.
-async fn compare_partitions(rest: &RestClient) -> Result<Vec<ReplicaComparison>, ClientError> {
-    let status = rest.cluster().await?;
+async fn compare_partitions(
+    rest: &RestClient,
+    status: &ClusterStatus,
+) -> Result<Vec<ReplicaComparison>, ClientError> {
     let bar = ProgressBar::new(1)
         .with_style(style("comparing {bar:40} {pos}/{len} partitions, {elapsed}"));
     bar.set_length(status.partitions.len() as u64);
     let mut results = Vec::new();
-    for partition in status.partitions {
+    for partition in &status.partitions {
         results.push(retry(|| rest.verify_partition(partition.name)).await?);
         bar.inc(1);
     }

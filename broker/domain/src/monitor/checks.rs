@@ -104,7 +104,7 @@ pub(super) const CHECKS: &[Check] = &[
     .after(30),
     check(
         "ReplicaFailed",
-        "Read the log of the node. Without other nodes, restore a backup.",
+        "Read the log of the node. A single node needs a backup only if its records are damaged.",
         |window| {
             above(
                 window,
@@ -189,7 +189,14 @@ pub(super) const CHECKS: &[Check] = &[
             )
         },
     ),
-    check("BackupOld", "Check the job that runs `ironhub backup create`.", |window| {
+    check("BackupOld", "Schedule `ironhub backup create`, or check its job.", |window| {
+        let first_device = window.now.sum("ironhub_backups_first_device_timestamp_seconds");
+        if first_device > 0.0 {
+            return when(
+                age(window, first_device) > 2.0 * DAY,
+                "The hub has never been backed up".into(),
+            );
+        }
         let latest = window.now.sum("ironhub_backups_latest_timestamp_seconds");
         let summary = format!("The newest backup is {} days old", days(age(window, latest)));
         when(latest > 0.0 && age(window, latest) > 2.0 * DAY, summary)

@@ -78,6 +78,13 @@ pub struct Problem {
 }
 
 impl Problem {
+    /// A problem that the check with this name would find, with its advice.
+    pub fn of_check(name: &str, summary: &str, since: UnixMs) -> Self {
+        let advice =
+            CHECKS.iter().find(|check| check.name == name).map_or("", |check| check.advice);
+        Self::new(name, "", summary, advice, since)
+    }
+
     /// A problem with the severity of its alert. One without an alert is a warning.
     pub fn new(name: &str, subject: &str, summary: &str, advice: &str, since: UnixMs) -> Self {
         Self {

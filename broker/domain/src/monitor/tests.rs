@@ -102,6 +102,17 @@ fn each_alert_for_prometheus_has_a_check() {
 }
 
 #[test]
+fn a_hub_without_any_backup_has_a_problem_two_days_after_its_first_device() {
+    for (days, expected) in [(1, &[][..]), (3, &["BackupOld"])] {
+        let mut monitor = Monitor::default();
+        let metrics =
+            format!("ironhub_backups_first_device_timestamp_seconds {}", START - days * 86_400);
+        observe(&mut monitor, &metrics, 0..20);
+        assert_eq!(names(&monitor), expected);
+    }
+}
+
+#[test]
 fn a_problem_keeps_its_start_and_ends_with_its_cause() {
     let mut monitor = Monitor::default();
     observe(&mut monitor, "ironhub_partitions_leaderless 0", 0..30);

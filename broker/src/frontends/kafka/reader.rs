@@ -51,6 +51,10 @@ pub(super) struct PartitionReader {
     login: Login,
     /// The result of the last read.
     failure: Option<ResponseError>,
+    /// The last read of the replica has failed.
+    is_unreadable: bool,
+    /// The first event after some that were missing in the last read.
+    after_hole: Option<u64>,
 }
 
 impl PartitionReader {
@@ -71,6 +75,8 @@ impl PartitionReader {
             update: MaybeDone::Gone,
             login,
             failure: None,
+            is_unreadable: false,
+            after_hole: None,
         };
         reader.update = maybe_done(reader.request_update(0));
         Some(reader)
@@ -137,7 +143,7 @@ impl PartitionReader {
     fn take_update(&mut self) -> Vec<Event> {
         Pin::new(&mut self.update)
             .take_output()
-            .map(|update| self.accept(update))
+            .map(|update| self.accept(update, true))
             .unwrap_or_default()
     }
 
@@ -154,11 +160,14 @@ impl PartitionReader {
         };
         let log = *self.replica.borrow();
         // The leader helps out if this replica fails.
-        self.accept(Ok(News { events: events.unwrap_or_default(), ..log.into() }))
+        self.is_unreadable = events.is_err();
+        let is_only_replica = !self.source.has_other_nodes();
+        self.accept(Ok(News { events: events.unwrap_or_default(), ..log.into() }), is_only_replica)
     }
 
-    /// Returns the events that follow the position of the client without a hole.
-    fn accept(&mut self, update: Update) -> Vec<Event> {
+    /// Returns the events that follow the position of the client without a hole. If the update `is_final`, no other replica can
+    /// fill a hole, and the client passes it.
+    fn accept(&mut self, update: Update, is_final: bool) -> Vec<Event> {
         let News { mut events, log: new, .. } = match update {
             Ok(update) => update,
             Err(error) => {
@@ -178,6 +187,12 @@ impl PartitionReader {
             *log = new;
         }
         let mut expected = self.next;
+        if let Some(first) = events.first().filter(|_| is_final && expected >= log.first_sequence) {
+            // The first time, the events may have just expired, which the next counters will show.
+            if self.after_hole.replace(first.sequence) == Some(first.sequence) {
+                expected = first.sequence;
+            }
+        }
         let following = events.iter().take_while(|event| {
             let skipped = std::mem::replace(&mut expected, event.sequence + 1)..event.sequence;
             skipped.is_empty() || log.count(skipped) == 0
@@ -210,7 +225,7 @@ impl PartitionReader {
         let login = self.login.clone();
         let mut replica = self.replica.clone();
         let has_replica = source.has_replica(partition);
-        let is_behind = self.is_behind();
+        let (is_behind, is_unreadable) = (self.is_behind(), self.is_unreadable);
         let from_leader = async move {
             pause.await;
             if has_replica && !is_behind {
@@ -220,7 +235,7 @@ impl PartitionReader {
                 return count_memory(read, login).await;
             }
             sleep(RETRY_TIME).await;
-            if is_behind {
+            if is_behind && is_unreadable {
                 Err(HubError::Internal("the only replica cannot be read".into()))
             } else {
                 Ok(known.into())

@@ -218,7 +218,13 @@ impl EndpointLog {
     ) -> Result<Vec<Event>, HubError> {
         self.wait_for_permission().await;
         let reader = self.reader.clone();
-        run_blocking(move || reader.read(from, bytes_max, events_max)).await?
+        let end = reader.bounds().next_sequence;
+        let events = run_blocking(move || reader.read(from, bytes_max, events_max)).await??;
+        // The log ends with a hole, and the caller asks again at once.
+        if events.is_empty() && from < end {
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        Ok(events)
     }
 
     /// Marks all events before `next` as delivered.

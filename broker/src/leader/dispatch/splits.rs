@@ -15,13 +15,14 @@ use ironhub_api::requests::splits::{CopyRecords, EndSplit};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::Split;
+use ironhub_domain::version::ClusterVersion;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::{LEADER_TIME, RETRY_PAUSE};
 use crate::leader::context::PartitionContext;
 use crate::leader::{Leader, run_blocking};
 use crate::partition::reader::hub_error;
-use crate::partition::split::{Chunk, RecordScan, load_state};
+use crate::partition::split::{Chunk, RecordScan, inherit_gap, load_state};
 use crate::partition::{Partition, records};
 
 /// Steps that wait for their commit at the same time.
@@ -90,7 +91,12 @@ impl Splits<'_> {
         let child = split.child();
         let send = |chunk: Chunk| self.send(child, chunk.into_copy(child, term));
         let scan = self.for_each_chunk(RecordScan::new(split, child), send).await?;
-        self.send(child, RecordCopy { term, range: None, rows: scan.into_counters() }).await
+        let mut rows = scan.into_counters();
+        let state = &self.leader.state;
+        if state.partition(split.parent).cluster_version() >= ClusterVersion::V0_3 {
+            rows.extend(inherit_gap(state.store(), split).map_err(hub_error)?);
+        }
+        self.send(child, RecordCopy { term, range: None, rows }).await
     }
 
     async fn send(self, child: PartitionId, copy: RecordCopy) -> Result<(), HubError> {

@@ -89,10 +89,21 @@ impl EventLogs<'_> {
         if timeout(WAIT_MAX, has_more).await.is_err() {
             return Ok((Vec::new(), reader.bounds()));
         }
-        read_stored(move || {
+        let read = read_stored(move || {
             Ok((reader.read(sequence, bytes_max, READ_EVENTS_MAX)?, reader.bounds()))
-        })
-        .await
+        });
+        match read.await {
+            // This replica is damaged, and hands the partition over. The caller repeats the request there.
+            Err(HubError::Internal(_)) if self.leader.state.may_move() => {
+                Err(HubError::NoLeader { partition })
+            }
+            // The log ends with a hole.
+            Ok((events, bounds)) if events.is_empty() => {
+                drop(timeout(WAIT_MAX, log.changed()).await);
+                Ok((events, bounds))
+            }
+            result => result,
+        }
     }
 
     /// The counters of an event log in the replica on this node, and the time of its first event from `from` on.
@@ -221,7 +232,11 @@ impl EventSource for HubEvents {
         bytes_max: usize,
     ) -> Option<LeaderRead> {
         let request = ReadEvents { partition, stream: self.stream, sequence, bytes_max };
-        self.leader.state.links.has_others().then(|| self.call(request))
+        self.has_other_nodes().then(|| self.call(request))
+    }
+
+    fn has_other_nodes(&self) -> bool {
+        self.leader.state.links.has_others()
     }
 
     fn read(

@@ -113,6 +113,11 @@ pub trait EventSource: Send + Sync + 'static {
         None
     }
 
+    /// Whether another node may have events that this one cannot read.
+    fn has_other_nodes(&self) -> bool {
+        true
+    }
+
     /// Reads events from `sequence` or the oldest one on: at least one if there is any, and about `bytes_max` in total.
     /// Reads from disk, which takes long only for old events.
     fn read(

@@ -80,13 +80,13 @@ impl Flushes {
 
 impl Leader {
     /// Runs `read` while no message that was acknowledged before is on its way between two partitions: it is with its subscribers, or
-    /// stays with its publisher. Fails with `Busy` if that is not certain.
+    /// stays with its publisher. Fails with `Busy` if that is not certain, unless the disk is full. The flag is then false.
     pub(crate) async fn with_topics_flushed<T>(
         &self,
         read: impl Future<Output = Result<T, HubError>>,
-    ) -> Result<T, HubError> {
+    ) -> Result<(T, bool), HubError> {
         if !self.facts().topic_access.load().has_rules() {
-            return read.await;
+            return Ok((read.await?, true));
         }
         let id = rand::random();
         let flushes = self.device_partitions().map(|partition| async move {
@@ -101,6 +101,7 @@ impl Leader {
         let paused = Vec::from_iter(flushed.iter().flatten().flatten().copied());
         // A full disk stops the outboxes of its node, and must not prevent a backup.
         let is_disk_full = self.facts().condition.disk.check_telemetry().is_err();
+        let is_flushed = flushed.iter().all(Result::is_ok);
         let error = flushed.into_iter().find_map(Result::err).filter(|_| !is_disk_full);
         let result = match error {
             Some(error) => Err(error),
@@ -111,6 +112,6 @@ impl Leader {
             .map(|partition| self.call(PauseLanes { partition, id, lanes: Vec::new() }));
         let has_lasted =
             join_all(Vec::from_iter(resumes)).await.iter().all(|reply| *reply == Ok(true));
-        result.and_then(|value| has_lasted.then_some(value).ok_or(HubError::Busy))
+        result.and_then(|value| has_lasted.then_some((value, is_flushed)).ok_or(HubError::Busy))
     }
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use ironhub_api::replies::Json;
 use ironhub_api::replies::changes::HubChange;
-use ironhub_api::replies::cluster::{ClusterStatus, NodeState};
+use ironhub_api::replies::cluster::{ClusterStatus, NodeState, PartitionStatus};
 use ironhub_api::replies::status::{Monitoring, NodeEvent, StatusHistory};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::NodeId;
@@ -192,12 +192,35 @@ fn merge_problems(reports: &MonitorReports, cluster: &ClusterStatus) -> Vec<Prob
             }
         }
     }
-    // The metrics only count the nodes that are down.
-    if let [node] = cluster.nodes_in(NodeState::Down)[..]
-        && let Some(problem) = merged.iter_mut().find(|problem| problem.name == "NodeDown")
-    {
-        problem.summary = format!("Node {node} is down");
-        problem.nodes.clear();
-    }
+    add_cluster_problems(&mut merged, cluster);
     merged
+}
+
+/// The metrics only count nodes and replicas, and lag behind the status by some seconds.
+fn add_cluster_problems(problems: &mut Vec<Problem>, cluster: &ClusterStatus) {
+    let mut set = |name: &str, summary: String| match problems
+        .iter_mut()
+        .find(|problem| problem.name == name)
+    {
+        Some(problem) if name == "NodeDown" => {
+            (problem.summary, problem.nodes) = (summary, Vec::new())
+        }
+        Some(problem) => problem.summary = summary,
+        None => problems.push(Problem::of_check(name, &summary, clock::now())),
+    };
+    match cluster.nodes_in(NodeState::Down)[..] {
+        [] => {}
+        [node] => set("NodeDown", format!("Node {node} is down")),
+        ref nodes => set("NodeDown", format!("{} nodes are down", nodes.len())),
+    }
+    // Damaged events of a single node are a loss, which the operator can dismiss.
+    let count = |partition: &PartitionStatus| {
+        partition.failed.len() - if cluster.nodes.len() == 1 { partition.damaged.len() } else { 0 }
+    };
+    if let failed @ 1.. = cluster.partitions.iter().map(count).sum::<usize>() {
+        set("ReplicaFailed", format!("Replicas that failed or are damaged: {failed}"));
+    }
+    if cluster.is_growing() {
+        set("ReplicaBehind", "The hub has not copied its data to three nodes yet".into());
+    }
 }

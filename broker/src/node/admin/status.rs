@@ -173,6 +173,11 @@ fn describe_partition(
         devices: lead.map_or(0, |lead| lead.devices),
         behind: lead.iter().flat_map(|lead| &lead.behind).copied().collect(),
         changing: lead.is_some_and(|lead| is_changing(lead, reports)),
+        damaged: failed
+            .clone()
+            .filter(|(_, replica)| replica.partly_damaged)
+            .map(|(node, _)| *node)
+            .collect(),
         failed: failed.map(|(node, _)| *node).collect(),
         term: partition.newest().map_or(0, |newest| newest.term),
         applied_index: partition.newest().map_or(0, |newest| newest.applied),

@@ -2,7 +2,7 @@
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use ironhub_domain::time::UnixMs;
 
 use super::format::{BackupEntry, ENTRY_BYTES, FilePart, Header, Missing};
 use super::sessions::Output;
+use super::views::HubView;
 use crate::blob::BlobError;
 use crate::blob::files::FileExport;
 use crate::leader::system::stored_settings;
@@ -23,6 +24,7 @@ use crate::node::members::membership;
 use crate::node::members::membership::Membership;
 use crate::node::replicas::table;
 use crate::partition::backup;
+use crate::partition::hole::Hole;
 
 /// Typical size of the records of a device with a small twin.
 const DEVICE_BYTES: u64 = 300;
@@ -32,7 +34,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(3);
 /// The hub at the start of a backup.
 pub(super) struct Export {
     cluster: Arc<Cluster>,
-    view: Box<dyn StateView>,
+    view: HubView,
     membership: Membership,
     created: UnixMs,
     /// The number of partitions that have devices.
@@ -42,7 +44,7 @@ pub(super) struct Export {
 impl Export {
     pub(super) fn new(
         cluster: Arc<Cluster>,
-        view: Box<dyn StateView>,
+        view: HubView,
         created: UnixMs,
         partitions: u32,
     ) -> anyhow::Result<Self> {
@@ -55,7 +57,7 @@ impl Export {
         let Self { cluster, view, membership, created, partitions } = self;
         let (settings, _) =
             stored_settings::load(&**cluster.replicas().store())?.context("no settings")?;
-        let totals = backup::measure(&*view, partitions)?;
+        let totals = backup::measure(&view, partitions)?;
         output.send(&BackupEntry::Header(Header {
             version: env!("CARGO_PKG_VERSION").into(),
             commands_version: membership.version.0.into(),
@@ -68,9 +70,18 @@ impl Export {
             large_blobs: totals.large_blobs,
             clock: membership.clock.to_json().to_string(),
         }))?;
-        write_files(&cluster, &*view, partitions, output)?;
+        write_files(&cluster, &view, partitions, output)?;
+        let start = Instant::now();
         for area in [Area::Records, Area::Events] {
-            write_rows(&*view, area, partitions, output)?;
+            write_rows(&view, area, partitions, output)?;
+        }
+        for (hole, reason) in Hole::list_since(&**cluster.replicas().store(), start)? {
+            output.send(&BackupEntry::Missing(Missing { file: hole.to_string(), reason }))?;
+        }
+        if !view.is_flushed {
+            let file = "messages of free topics that were on their way".into();
+            let reason = "the disk of the system leader is too full to pass them on".into();
+            output.send(&BackupEntry::Missing(Missing { file, reason }))?;
         }
         output.send(&BackupEntry::End)
     }

@@ -16,9 +16,11 @@ use ironhub_api::replies::backups::{BackupList, NewBackup};
 use ironhub_domain::HubError;
 use ironhub_domain::partition::{DoublingPhase, PartitionLayout};
 use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 
 use super::cluster::Cluster;
 use super::members::membership::Membership;
+use super::replicas::survey::Survey;
 use super::{internal_error, refuse};
 use crate::clock;
 use crate::hub::guard;
@@ -40,8 +42,8 @@ pub(super) async fn begin(cluster: &Arc<Cluster>) -> Result<NewBackup, HubError>
     if load_steady_layout(cluster)?.active != layout.active {
         return Err(HubError::Busy);
     }
-    let export = Export::new(cluster.clone(), Box::new(view), created, layout.active)
-        .map_err(internal_error)?;
+    let export =
+        Export::new(cluster.clone(), view, created, layout.active).map_err(internal_error)?;
     let id = cluster.backups().start(created.0, move |output| export.write(output))?;
     let config = cluster.config();
     Ok(NewBackup {
@@ -69,6 +71,23 @@ pub(super) async fn note(cluster: &Cluster, id: u64) -> Result<(), HubError> {
         Ok::<_, HubError>(true)
     });
     change.await.map(drop)
+}
+
+/// Remembers when a hub without a backup has got its first device. Call it in each round of the system leader.
+pub(super) async fn note_first_device(cluster: &Cluster, survey: &Survey<'_>) {
+    let hub = survey.membership;
+    let mut leads = survey.partitions.iter().filter_map(|partition| partition.lead());
+    if (hub.latest_backup, hub.first_device) == (0, None)
+        && hub.version >= ClusterVersion::V0_3
+        && leads.any(|(_, lead)| lead.devices > 0)
+    {
+        let change = cluster.members().change(|hub: &mut Membership| {
+            hub.first_device.get_or_insert(clock::now().0);
+            Ok::<_, HubError>(true)
+        });
+        // The next round tries again.
+        drop(change.await);
+    }
 }
 
 pub(super) fn list(cluster: &Cluster) -> Result<BackupList, HubError> {

@@ -31,6 +31,7 @@ use super::format::{BackupEntry, Header};
 use crate::blob::files::restore_file;
 use crate::node::keys::shared_files::SharedFiles;
 use crate::node::keys::{secrets, shared_files};
+use crate::node::lost_writes;
 use crate::node::members::identity::{NODE_FILE, NodeFile};
 use crate::node::members::membership::{Membership, store_membership};
 use crate::node::members::removal;
@@ -42,7 +43,8 @@ const RESTORED: &str = "restored";
 /// A directory with one of these contains a hub.
 const DATA: [&str; 5] = [NODE_FILE, "log", "state", "events", "blobs"];
 /// Entries of a data directory that are neither [`DATA`] nor shared files.
-const TEMPORARY: [&str; 3] = ["transfers", "listeners.json", removal::MARK];
+const TEMPORARY: [&str; 5] =
+    ["transfers", "listeners.json", removal::MARK, storage::WRITE_MARK, lost_writes::DIRECTORY];
 /// Interval between checks whether the state store has flushed enough.
 const FLUSH_CHECK: Duration = Duration::from_millis(5);
 

@@ -114,13 +114,18 @@ pub(super) struct HubView {
     /// The partitions that are not read from this node.
     remote: BTreeMap<PartitionId, NodeId>,
     keeper: JoinHandle<()>,
+    /// No message of free topics was on its way between two partitions.
+    pub(super) is_flushed: bool,
 }
 
 impl HubView {
     pub(super) async fn open(cluster: &Arc<Cluster>, runtime: Handle) -> Result<Self, HubError> {
         let leader = &cluster.hub().link_entry.leader()?;
         // The views are of different moments, so a message on its way between two partitions could be in neither.
-        leader.with_topics_flushed(Self::open_views(cluster, runtime)).await
+        let (mut view, is_flushed) =
+            leader.with_topics_flushed(Self::open_views(cluster, runtime)).await?;
+        view.is_flushed = is_flushed;
+        Ok(view)
     }
 
     /// Prefers the replicas of this node, so that the backup depends on as few nodes as possible.
@@ -153,7 +158,7 @@ impl HubView {
         try_join_all(others).await?;
         let local = open_local(cluster, &own).await?;
         let keeper = runtime.spawn(keep_open(cluster.clone(), nodes, id));
-        Ok(Self { cluster: cluster.clone(), runtime, id, local, remote, keeper })
+        Ok(Self { cluster: cluster.clone(), runtime, id, local, remote, keeper, is_flushed: true })
     }
 
     fn read_remote(&self, node: NodeId, call: &ReadView) -> Result<ViewRows, StorageError> {

@@ -54,13 +54,26 @@ pub(crate) struct NodeFile {
     /// The time of the backup from which this directory was created. Empty otherwise.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     restored_from: String,
+    /// Covers the other members. Set only in the file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    checksum: Option<String>,
 }
 
 impl NodeFile {
-    /// Reads the node file. In an empty data directory, creates a hub or joins one, which can take as long as it takes to
+    /// Reads the node file, if there is one. Changes nothing, and fails if the node cannot start with this directory.
+    pub(crate) fn read_for_start(config: &Config, has_log: bool) -> anyhow::Result<Option<Self>> {
+        let known = Self::read(config)?;
+        if !removal::is_marked(&config.data_dir) {
+            first_step(known.as_ref(), has_log, true, &config.cluster).check(&config.data_dir)?;
+        }
+        Ok(known)
+    }
+
+    /// Continues with the `known` node file. In an empty data directory, creates a hub or joins one, which can take as long as it takes to
     /// start the other nodes. `listener` is the cluster port. See [`first_step`] for the last two.
     pub(crate) async fn open(
         config: &Config,
+        known: Option<Self>,
         listener: Option<&std::net::TcpListener>,
         has_log: bool,
         has_authority: bool,
@@ -69,8 +82,8 @@ impl NodeFile {
         if removal::is_marked(dir) {
             return Self::wait_for_return(config, listener).await;
         }
-        let known = Self::read(config)?;
         let step = first_step(known.as_ref(), has_log, has_authority, &config.cluster);
+        step.check(dir)?;
         let mut node = match (step, known, listener) {
             (FirstStep::Continue, Some(node), _) => node,
             (FirstStep::Search, known, Some(listener)) => {
@@ -80,13 +93,6 @@ impl NodeFile {
                     None => Self::founder(config)?,
                 }
             }
-            (FirstStep::Lost, ..) => return Err(missing_data(dir)),
-            (FirstStep::Ambiguous, ..) => anyhow::bail!(
-                "{} does not belong to a hub. To join one, also after the loss of a disk, add --join with the address of another \
-                 node, and --join-token-file with a copy of its DIR/join-token. To create a hub on this node, start it once \
-                 without --advertise",
-                dir.display()
-            ),
             _ => Self::founder(config)?,
         };
         if node.hub.is_empty() {
@@ -154,10 +160,11 @@ impl NodeFile {
                 version.admit(ClusterVersion::OWN).map_err(anyhow::Error::msg)?;
             }
             let problem = match header {
-                Ok(Header { format: FORMAT, .. }) => match serde_json::from_slice(&bytes) {
+                Ok(Header { format: FORMAT, .. }) => match Self::decode(&bytes) {
                     Ok(node) => return Ok(Some((path, node))),
-                    Err(error) => anyhow::Error::new(error)
-                        .context(format!("{} is damaged; restore the file", path.display())),
+                    Err(error) => {
+                        error.context(format!("{} is damaged; restore the file", path.display()))
+                    }
                 },
                 Ok(Header { format: 2, .. }) => anyhow::bail!(
                     "the data directory {} has format 2, which this version of ironhub reads only through a backup. Start the \
@@ -178,16 +185,35 @@ impl NodeFile {
         damage.map_or(Ok(None), Err)
     }
 
+    /// Adds a checksum, unless a program of version 0.2 may have to read the file.
+    fn encode(&self) -> serde_json::Result<String> {
+        let checksum = (self.version >= ClusterVersion::V0_3).then(|| self.compute_checksum());
+        serde_json::to_string_pretty(&Self { checksum: checksum.transpose()?, ..self.clone() })
+    }
+
+    fn decode(bytes: &[u8]) -> anyhow::Result<Self> {
+        let mut node: Self = serde_json::from_slice(bytes)?;
+        if let Some(checksum) = node.checksum.take() {
+            anyhow::ensure!(checksum == node.compute_checksum()?, "its checksum does not match");
+        }
+        Ok(node)
+    }
+
+    fn compute_checksum(&self) -> serde_json::Result<String> {
+        let digest = ring::digest::digest(&ring::digest::SHA256, &serde_json::to_vec(self)?);
+        Ok(hex::encode(&digest.as_ref()[..8]))
+    }
+
     fn paths(dir: &Path) -> [PathBuf; 2] {
         [dir.join(NODE_FILE), dir.join("log").join(NODE_FILE)]
     }
 
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
-        let text = serde_json::to_string_pretty(self)?;
+        let text = self.encode()?;
         for path in Self::paths(dir) {
             let stored = read_if_exists(&path).unwrap_or_default();
             if stored != text.as_bytes() {
-                if path.exists() && serde_json::from_slice::<Self>(&stored).is_err() {
+                if path.exists() && Self::decode(&stored).is_err() {
                     tracing::warn!(path = %path.display(), "replacing a damaged file; check the disk");
                 }
                 write_with_mode(&path, text.as_bytes(), 0o644)?;
@@ -476,6 +502,22 @@ pub(crate) enum FirstStep {
     Ambiguous,
 }
 
+impl FirstStep {
+    /// Fails if the node must exit.
+    fn check(self, dir: &Path) -> anyhow::Result<()> {
+        match self {
+            Self::Continue | Self::Create | Self::Search => Ok(()),
+            Self::Lost => Err(missing_data(dir)),
+            Self::Ambiguous => anyhow::bail!(
+                "{} does not belong to a hub. To join one, also after the loss of a disk, add --join with the address of another \
+                 node, and --join-token-file with a copy of its DIR/join-token. To create a hub on this node, start it once \
+                 without --advertise",
+                dir.display()
+            ),
+        }
+    }
+}
+
 /// Decides what a node does with the data directory that it finds.
 ///
 /// A hub is created once. After the loss of its disk, the first node of a hub looks like a new one, and a second, empty hub beside the
@@ -528,7 +570,7 @@ mod tests {
         assert_eq!(node.members(), new.members());
         for path in NodeFile::paths(&dir) {
             let stored = fs::read_to_string(path).unwrap();
-            assert_eq!(serde_json::from_str::<NodeFile>(&stored).unwrap(), node);
+            assert_eq!(NodeFile::decode(stored.as_bytes()).unwrap(), node);
         }
         fs::remove_dir_all(dir).unwrap();
     }
@@ -537,7 +579,8 @@ mod tests {
     fn one_damaged_node_file_is_replaced_from_the_other() {
         let dir = std::env::temp_dir().join(format!("ironhub-damage-{}", std::process::id()));
         fs::create_dir_all(dir.join("log")).unwrap();
-        let node = NodeFile::of_restored_hub(4, UnixMs(0));
+        let node =
+            NodeFile { version: ClusterVersion::OWN, ..NodeFile::of_restored_hub(4, UnixMs(0)) };
         node.write(&dir).unwrap();
         let paths = NodeFile::paths(&dir);
         let intact = fs::read(&paths[0]).unwrap();
@@ -548,6 +591,9 @@ mod tests {
         };
         let damages = (0..intact.len()).map(flip).chain([
             String::from_utf8_lossy(&intact).replace("\"hub\"", "\"huc\"").into(),
+            String::from_utf8_lossy(&intact)
+                .replace("\"partitions\": 4", "\"partitions\": 5")
+                .into(),
             intact[..intact.len() / 2].to_vec(),
         ]);
         for damaged in damages {

@@ -48,6 +48,9 @@ pub(crate) struct Membership {
     pub(crate) pins: BTreeMap<PartitionId, (NodeId, u64)>,
     /// Start of the newest complete backup in milliseconds since 1970, or 0.
     pub(crate) latest_backup: u64,
+    /// The time at which a hub without a backup was first seen with a device, in milliseconds since 1970. Since version 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) first_device: Option<u64>,
     /// The last node that was removed with each id.
     pub(crate) removed: BTreeMap<NodeId, RemovedNode>,
     /// The hub has had three nodes, so each write needs two of them.
@@ -122,6 +125,7 @@ impl Membership {
             version: ClusterVersion::OWN,
             pins: BTreeMap::new(),
             latest_backup: 0,
+            first_device: None,
             removed: BTreeMap::new(),
             is_replicated: false,
             are_moves_paused: false,

@@ -1,5 +1,6 @@
 //! Asks the running nodes for their copies before `ironhub cluster recover --partition`, because the hub deletes them afterwards.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
@@ -7,8 +8,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::cluster::PartitionCopy;
 use ironhub_api::wire;
+use ironhub_cluster::ReplicaId;
 use ironhub_domain::ids::NodeId;
 use ironhub_peer::join::{Grant, JoinRequest, Refusal};
 use ironhub_peer::{ClusterPort, Handler, PortConfig};
@@ -48,7 +51,23 @@ pub(super) async fn fetch_reports(
         let call = wire::encode(&GetReport {}).into();
         anyhow::Ok(wire::decode(peers.call(node, GetReport::METHOD, call, REPORT_TIME).await?)?)
     });
-    Ok(reports.await)
+    let mut reports: NodeReplies<Report> = reports.await;
+    let unknown = list_unknown(&reports, node_file.node_id).into_iter();
+    let reason = "it has joined since this node stopped; run this node once while the system partition has a leader";
+    reports.missing.extend(unknown.map(|node| MissingNode { node, reason: reason.into() }));
+    Ok(reports)
+}
+
+/// The members that the running nodes know, and this one does not.
+fn list_unknown(reports: &NodeReplies<Report>, own: NodeId) -> BTreeSet<NodeId> {
+    let replicas = reports.replies.values().flat_map(|report| &report.replicas);
+    let members = replicas.flat_map(|replica| replica.voters.iter().chain(&replica.learners));
+    let is_known = |node: &NodeId| {
+        *node == own
+            || reports.replies.contains_key(node)
+            || reports.missing.iter().any(|missing| missing.node == *node)
+    };
+    members.map(|member| ReplicaId(*member).node()).filter(|node| !is_known(node)).collect()
 }
 
 /// Returns the reason why a partition should not continue with this copy: another one leads, or may have writes that this one lacks.
@@ -100,10 +119,20 @@ impl Handler for StoppedNode {
 
 #[cfg(test)]
 mod tests {
-    use ironhub_api::replies::MissingNode;
-
     use super::*;
     use crate::node::peers::calls::{LeadReport, ReplicaReport};
+
+    #[test]
+    fn nodes_that_have_joined_since_the_stop_are_noticed() {
+        let [own, running, silent, new] = [1, 2, 3, 4].map(NodeId);
+        let voters = [own, silent, new].map(|node| ReplicaId::new(node, 7).0).into();
+        let replicas = vec![ReplicaReport { voters, ..ReplicaReport::default() }];
+        let reports = NodeReplies {
+            replies: [(running, Report { replicas, ..Report::default() })].into(),
+            missing: vec![MissingNode { node: silent, reason: String::new() }],
+        };
+        assert_eq!(list_unknown(&reports, own), [new].into());
+    }
 
     #[test]
     fn a_recovery_needs_the_best_copy() {

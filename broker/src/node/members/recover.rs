@@ -5,32 +5,33 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Context;
+use ironhub_api::replies::MissingNode;
 use ironhub_api::replies::cluster::{PartitionCopy, Recovery};
 use ironhub_cli::cluster::recover::RecoverArgs;
 use ironhub_cluster::log::LogStore;
-use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig, ReplicaError};
+use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, ReplicaError};
 use ironhub_cluster::placement::REPLICAS;
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::ids::{GroupId, NodeId, PartitionId};
-use ironhub_domain::partition::{RestoreTime, Stream};
+use ironhub_domain::partition::Stream;
 
 use super::identity::NodeFile;
 use super::membership::{Membership, store_membership, stored_membership};
 use super::other_copies;
 use crate::clock;
+use crate::node::lost_writes::{self, LossCause, LossNote};
 use crate::node::process::{data_dir, storage};
 use crate::node::replicas::count_partitions;
 use crate::node::replicas::table::PlacementTable;
-use crate::partition::{Partition, PartitionMachine, Watermarks, backup};
+use crate::partition::{Partition, PartitionMachine, Watermarks};
 
 /// Makes the copies in the data directory the only ones of their partitions, if `yes` is set. Returns the position of each copy.
 ///
 /// Without `partitions`, this node becomes the only one of the hub: the others can return only with empty data directories. With
 /// `partitions`, the hub keeps its nodes, and they get new copies of these partitions. Unless `force` is set, nothing changes if a
-/// running node has a better copy.
+/// running node has a better copy, or if a node does not answer.
 pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
     let &RecoverArgs { data_dir: ref dir, ref partitions, empty, yes, force, .. } = args;
     anyhow::ensure!(
@@ -85,6 +86,14 @@ pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
             found.iter().filter_map(|copy| other_copies::find_objection(copy, &reports));
         outcome.objections = objections.collect();
         outcome.missing_nodes = reports.missing;
+        if yes && outcome.objections.is_empty() {
+            outcome.objections.extend(outcome.missing_nodes.iter().map(|MissingNode { node, reason }| {
+                format!(
+                    "node {node} may have a newer copy, which the hub would delete, but cannot be asked ({reason}); start it, or add \
+                     --force if its data is lost"
+                )
+            }));
+        }
     }
     let has_copy = found.iter().any(|copy| copy.index > 0 || copy.failure.is_none());
     outcome.recovered = yes && has_copy && outcome.objections.is_empty();
@@ -93,11 +102,13 @@ pub async fn recover(args: &RecoverArgs) -> anyhow::Result<Recovery> {
         if let Some(failure) = found[0].failure.as_ref().filter(|_| is_whole_hub) {
             anyhow::bail!("the copy of the system partition cannot be used: {failure}");
         }
+        // If this command is killed, the next start of the node lets the numbers jump.
+        LossNote::create(dir, LossCause::Recovery, copies.partitions.clone())?;
         if is_whole_hub {
             copies.node_file.renew_hub(dir)?;
         }
         found = copies.open(true, is_whole_hub).await?;
-        copies.skip_lost_numbers(&mut found)?;
+        lost_writes::complete_jumps(dir, &copies.node_file, &copies.log, &copies.store).await?;
     }
     Ok(Recovery { partitions: found, ..outcome })
 }
@@ -131,10 +142,7 @@ impl Copies {
         let positions: Vec<_> =
             self.partitions.iter().map(|partition| self.position(*partition)).collect();
         let watermarks = Watermarks::default();
-        let mut config = NodeConfig::new(id, None);
-        config.engine.hub = self.node_file.hub()?;
-        config.engine.commands_version.raise(self.node_file.version.0);
-        config.engine.incarnation = self.node_file.incarnation.into();
+        let mut config = lost_writes::offline_config(&self.node_file)?;
         if carry_out {
             config.engine.orphans_start_empty = self.starts_empty;
             // Only the clock orders the recoveries of different copies.
@@ -145,7 +153,7 @@ impl Copies {
         let machines = PartitionMachine::create_all(count, &watermarks);
         let node = Node::start(config, self.log.clone(), self.store.clone(), machines, NoPeers)?;
         for partition in self.partitions.iter().chain([&PartitionId::System]) {
-            self.wait_for_replay(&node, partition.group()).await;
+            lost_writes::wait_for_replay(&node, &*self.log, partition.group()).await;
         }
         // A damaged table must not prevent the recovery.
         let (table, _) = PlacementTable::load(&*self.store).unwrap_or_default();
@@ -186,35 +194,6 @@ impl Copies {
         }
         self.store.flush()?;
         Ok(copies)
-    }
-
-    /// Clients and the other nodes may have seen numbers that only the lost copies had. This change needs no entry in the log,
-    /// because each new replica begins with a snapshot.
-    fn skip_lost_numbers(&self, copies: &mut [PartitionCopy]) -> anyhow::Result<()> {
-        let view = self.store.view()?;
-        for copy in copies.iter_mut().filter(|copy| copy.failure.is_none()) {
-            let skipped = backup::skip_lost_numbers(
-                &*view,
-                &[copy.name],
-                RestoreTime(clock::wall()),
-                &mut |changes| self.store.write(changes),
-            );
-            copy.failure = skipped.err().map(|error| error.to_string());
-            self.store.flush()?;
-        }
-        Ok(())
-    }
-
-    /// After a crash, the newest committed writes are only in the log.
-    async fn wait_for_replay(&self, node: &Node<PartitionMachine>, group: GroupId) {
-        let log = self.log.group(group).unwrap_or_default();
-        let is_replaying = |status: GroupStatus| {
-            let is_stuck = status.failure.is_some() || status.stalled || status.fetching;
-            status.applied < log.hard_state.commit.min(log.last_index) && !is_stuck
-        };
-        while node.failure().is_none() && is_replaying(node.partition(group).status()) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
     }
 
     /// Index and term of the last entry in the log.

@@ -84,7 +84,7 @@ calls! { |cluster, from, call|
         let version = ClusterVersion(call.version.try_into().map_err(|_| "invalid version")?);
         cluster.replicas().system().map(|system| system.adopt_version(version)).map_err(|error| error.to_string())
     };
-    ChangeReplicas("change-replicas", 1) -> () = cluster.replicas().change_replicas(&call);
+    ChangeReplicas("change-replicas", 1) -> () = cluster.replicas().change_replicas(&call, &cluster.config().data_dir);
     SetDraining("drain", 1) -> () = cluster.replicas().drain(call.draining);
     TransferLeader("transfer-leader", 1) -> () =
         cluster.replicas().transfer_leader(&call).map_err(|error| error.to_string());

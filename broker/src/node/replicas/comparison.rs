@@ -22,6 +22,8 @@ const ATTEMPTS: u32 = 16;
 /// The first attempts use an index that exists, because a future one never comes if the writes end.
 const PRESENT_ATTEMPTS: u32 = 4;
 
+const REPAIR_HINT: &str = "; the hub replaces the wrong replica if the others are intact, so verify again in some minutes";
+
 /// How fast a node reads its data for a digest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Pace {
@@ -61,7 +63,13 @@ pub(crate) async fn verify(cluster: &Cluster, partition: PartitionId) -> Replica
     let (index, outcome) = compare(cluster, partition, Pace::Fast).await;
     let (digests, reason) = match outcome {
         Ok(digests) if judge(cluster, partition, &digests).await => (digests, String::new()),
-        Ok(digests) => (digests, "the replicas differ".into()),
+        Ok(digests) if find_wrong_nodes(&digests).is_empty() => {
+            (digests, "the replicas differ".into())
+        }
+        Ok(digests) => (digests, format!("the replicas differ{REPAIR_HINT}")),
+        Err(reason) if reason.contains("damaged") && !cluster.members().has_one_voter() => {
+            (BTreeMap::new(), reason + REPAIR_HINT)
+        }
         Err(reason) => (BTreeMap::new(), reason),
     };
     ReplicaComparison { name: partition, index, equal: reason.is_empty(), digests, reason }

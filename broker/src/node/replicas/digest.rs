@@ -36,25 +36,41 @@ pub(crate) async fn digest_at(
     digest.await.map_err(|error| error.to_string())?.map(Ok)
 }
 
+/// Makes a thread that reads pause now and then.
+pub(super) struct Throttle {
+    pace: Pace,
+    start: Instant,
+    bytes: usize,
+}
+
+impl Throttle {
+    pub(super) fn new(pace: Pace) -> Self {
+        Self { pace, start: Instant::now(), bytes: 0 }
+    }
+
+    pub(super) fn count(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        if self.pace == Pace::Slow && self.bytes >= STEP_BYTES {
+            std::thread::sleep(self.start.elapsed() * PAUSE);
+            *self = Self::new(self.pace);
+        }
+    }
+}
+
 /// SHA-256 of all rows of a partition, with their lengths.
 fn digest(view: &dyn StateView, partition: PartitionId, pace: Pace) -> Result<String, String> {
     let from = partition.group().0.to_be_bytes();
     let to = partition.next().group().0.to_be_bytes();
     let mut digest = Context::new(&SHA256);
-    let mut start = Instant::now();
-    let mut bytes = 0;
+    let mut throttle = Throttle::new(pace);
     for area in [Area::Records, Area::Events] {
         digest.update(&[area as u8]);
         view.scan(area, &from, &to, &mut |key, value| {
             for part in [key, value] {
                 digest.update(&(part.len() as u64).to_le_bytes());
                 digest.update(part);
-                bytes += part.len();
             }
-            if pace == Pace::Slow && bytes >= STEP_BYTES {
-                std::thread::sleep(start.elapsed() * PAUSE);
-                (start, bytes) = (Instant::now(), 0);
-            }
+            throttle.count(key.len() + value.len());
             ControlFlow::Continue(())
         })
         .map_err(|error| error.to_string())?;

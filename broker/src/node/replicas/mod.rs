@@ -2,6 +2,7 @@
 
 pub(super) mod balancer;
 pub(super) mod comparison;
+pub(super) mod damage;
 pub(super) mod digest;
 pub(super) mod files;
 pub(super) mod founder;
@@ -11,19 +12,26 @@ pub(super) mod planner;
 pub(super) mod survey;
 pub(super) mod table;
 
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use ironhub_cluster::ReplicaId;
 use ironhub_cluster::log::LogStore;
-use ironhub_cluster::partition::{GroupStatus, IncomingMoves, Node, NodeConfig, Transport};
+use ironhub_cluster::partition::{
+    GroupStatus, IncomingMoves, Node, NodeConfig, ReplicaError, Transport,
+};
 use ironhub_cluster::storage::StateStore;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{NodeId, PartitionId};
 use ironhub_domain::limits::PARTITIONS_MAX;
 use ironhub_domain::partition::PartitionLayout;
 
+use super::lost_writes::{LossCause, LossNote};
 use super::peers::calls::{ChangeReplicas, GetDigest, ReportDamage, TransferLeader};
+use crate::partition::hole::Hole;
 use crate::partition::{Partition, PartitionMachine, Watermarks, records};
 use digest::digest_at;
 
@@ -139,7 +147,16 @@ impl Replicas {
 
     pub(super) async fn digest(&self, call: &GetDigest) -> Result<Result<String, u64>, String> {
         let engine = self.engine.get().ok_or("the node is starting")?;
-        digest_at(&engine.partition(call.partition.group()), call.index, call.pace).await
+        let start = Instant::now();
+        let digest =
+            digest_at(&engine.partition(call.partition.group()), call.index, call.pace).await?;
+        let store = self.store.clone();
+        let holes = tokio::task::spawn_blocking(move || Hole::list_since(&*store, start)).await;
+        let holes = holes.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        match holes.iter().find(|(hole, _)| hole.partition == call.partition) {
+            Some((hole, reason)) => Err(format!("{hole} are damaged: {reason}")),
+            None => Ok(digest),
+        }
     }
 
     /// The replica of this node is wrong. It hands over its leadership, and the leader replaces it.
@@ -157,9 +174,24 @@ impl Replicas {
         self.partitions().iter().map(|partition| (partition.id(), partition.status())).collect()
     }
 
-    /// Creates and deletes replicas of this node.
-    pub(super) fn change_replicas(&self, changes: &ChangeReplicas) -> Result<(), String> {
+    /// Creates and deletes replicas of this node, whose data directory is `dir`.
+    pub(super) fn change_replicas(
+        &self,
+        changes: &ChangeReplicas,
+        dir: &Path,
+    ) -> Result<(), String> {
         let engine = self.engine.get().ok_or("the node is starting")?;
+        let diverged =
+            changes.destroy.iter().map(|(partition, _)| *partition).filter(|partition| {
+                let failure = engine.partition(partition.group()).status().failure;
+                matches!(failure.as_deref(), Some(ReplicaError::Diverged { .. }))
+            });
+        let diverged = Vec::from_iter(BTreeSet::from_iter(diverged));
+        // These replicas are the only evidence of the loss.
+        if !diverged.is_empty() {
+            LossNote::create(dir, LossCause::Divergence, diverged)
+                .map_err(|error| format!("{error:#}"))?;
+        }
         for (partition, replica) in &changes.destroy {
             engine
                 .destroy(partition.group(), ReplicaId(*replica))

@@ -191,11 +191,11 @@ groups:
           description: Somebody who has the old key can use it.
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/old-key-valid.md
       - alert: IronhubBackupOld
-        expr: time() - max by (job) (ironhub_backups_latest_timestamp_seconds != 0) > 2 * 86400
+        expr: time() - max by (job) (ironhub_backups_latest_timestamp_seconds != 0 or ironhub_backups_first_device_timestamp_seconds != 0) > 2 * 86400
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The newest complete backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old
+          summary: No complete backup of {{ $labels.job }} was made for {{ $value | humanizeDuration }}
           runbook_url: https://github.com/ironhub/ironhub/blob/main/docs/operations/runbooks/backup-old.md
       - alert: IronhubWritesLost
         expr: max by (job) (max_over_time(ironhub_losses_open{kind="writes"}[1m])) > 0

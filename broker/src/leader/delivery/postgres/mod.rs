@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ironhub_api::requests::inspection::DeliveryOutcome;
+use ironhub_domain::HubError;
 use ironhub_domain::event::Event;
 use ironhub_traces::Destination;
 use parking_lot::Mutex;
@@ -100,6 +101,11 @@ async fn deliver(
     let (reader, from) = (log.reader.clone(), log.next());
     let read = run_blocking(move || {
         let events = reader.read(from, BATCH_BYTES, events_max)?;
+        if events.is_empty() && reader.bounds().count_from(from) > 0 {
+            return Err(HubError::Internal(
+                "the waiting messages are damaged; delivery continues with the next one".into(),
+            ));
+        }
         let rows = Vec::from_iter(events.iter().map(|event| Row::new(event, format)));
         Ok((events, rows))
     });
