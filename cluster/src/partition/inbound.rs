@@ -33,7 +33,9 @@ impl<M: StateMachine, P, D> Engine<M, P, D> {
                 for message in messages.iter().filter(|message| message.group == NODES) {
                     self.on_position_message(sender.node, &message.payload);
                 }
-                if messages.iter().any(|message| message.group != NODES) {
+                // Answering each position would never end between two such nodes. The first answer precedes any election.
+                let is_first = self.peers.note_ignored(&sender);
+                if is_first || messages.iter().any(|message| message.group != NODES) {
                     self.send_position(sender.node);
                 }
             }

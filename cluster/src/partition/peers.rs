@@ -16,6 +16,8 @@ struct Peer {
     /// Tick of the last report that the node should not lead.
     reluctant_at: Option<u64>,
     log: LogPosition,
+    /// The run of the node whose messages were ignored last.
+    ignored_run: Option<u64>,
 }
 
 /// The nodes that have sent messages.
@@ -45,8 +47,15 @@ impl Peers {
         log.update(new);
         self.has_unstored_changes |= log != peer.log;
         let reluctant_at = if report.reluctant { Some(self.ticks) } else { peer.reluctant_at };
-        *peer = Peer { incarnation, report, reluctant_at, log };
+        *peer = Peer { incarnation, report, reluctant_at, log, ignored_run: None };
         true
+    }
+
+    /// Notes that an envelope was not accepted. Returns whether it is the first one of this run of its sender.
+    pub(super) fn note_ignored(&mut self, sender: &Sender) -> bool {
+        let run = Some(sender.log.run);
+        let peer = self.nodes.get_mut(&sender.node);
+        peer.is_some_and(|peer| std::mem::replace(&mut peer.ignored_run, run) != run)
     }
 
     /// The last report of a node.
