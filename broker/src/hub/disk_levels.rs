@@ -9,7 +9,8 @@
 //!
 //! These levels keep one device from using up the space of all others. Space that events use is not freed before their
 //! retention time ends, which can take days. The rate limit of each device therefore falls with the free space. Devices
-//! that send little never reach it.
+//! that send little never reach it. Each device also has a budget within this range, so that a single one cannot lower the rate
+//! limit of the others much, or take the room for their uploads.
 
 /// Maximum size of the range in which devices are slowed down, in bytes.
 const SLOWDOWN_BYTES_MAX: u64 = 4 << 30;
@@ -18,6 +19,10 @@ const SLOWDOWN_BYTES_MIN: u64 = 256 << 20;
 /// At the initial rate limit, one device needs this time to fill the range. The limit falls with the third power of the
 /// remaining space, so that after a day at the limit, a twentieth of the range is still free.
 const FILL_SECONDS: u64 = 400;
+/// The part of the range that one device may write at the full rate limit. The same part stays free above the level for uploads.
+const BUDGET_PART: u64 = 8;
+/// After that, the device would need this time to fill what is left for it.
+const BUDGET_SECONDS: u64 = 7 * 86_400;
 /// Minimum rate limit of a device in bytes per second, enough for a short message every few seconds.
 const DEVICE_RATE_MIN: u64 = 128;
 
@@ -63,6 +68,13 @@ impl DiskLevels {
         let rate = (range / FILL_SECONDS) as f64 * part.powi(3);
         Some((rate as u64).max(DEVICE_RATE_MIN))
     }
+
+    /// The bytes that one device may write at [`Self::device_rate`], and its rate limit after them.
+    pub fn device_budget(&self, free: u64) -> (u64, Option<u64>) {
+        let burst = (self.slowdown - self.telemetry) / BUDGET_PART;
+        let left = free.saturating_sub(self.uploads.saturating_add(burst));
+        (burst, (free < self.slowdown).then(|| (left / BUDGET_SECONDS).max(DEVICE_RATE_MIN)))
+    }
 }
 
 /// Whether a type of write is refused. To prevent rapid changes, writes are accepted again only when the free space is a
@@ -86,8 +98,11 @@ impl Refusal {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
     use crate::hub::guard::{Space, disk_reserve};
+    use crate::leader::context::{DiskShares, WrittenBytes};
 
     const MIB: u64 = 1 << 20;
 
@@ -116,6 +131,30 @@ mod tests {
                 free = free.saturating_sub(rate);
                 assert!(levels.telemetry < free, "{size}: full after {second} s");
             }
+        }
+    }
+
+    #[test]
+    fn others_do_not_notice_a_device_that_sends_at_full_speed_for_a_week() {
+        for size in [10 << 30, 100 << 30] {
+            let levels = DiskLevels::new(size, disk_reserve(Space { size, free: size }));
+            let (shares, flooder) = (DiskShares::default(), WrittenBytes::default());
+            let mut free = levels.slowdown - 1;
+            let first_rate = levels.device_rate(free).unwrap();
+            for _ in 0..7 * 24 * 60 {
+                let (minute, (burst, rate)) = (Duration::from_secs(60), levels.device_budget(free));
+                shares.update(levels.device_rate(free), minute, false);
+                shares.update_budget(burst, rate, minute);
+                // As much as the rate limit has granted, until the budget ends.
+                let mut bytes = 60 * levels.device_rate(free).unwrap();
+                while bytes >= 1024 && flooder.check(&shares).is_ok() {
+                    let part = bytes.min(32 * 1024);
+                    flooder.add(part as usize, &shares);
+                    (bytes, free) = (bytes - part, free - part);
+                }
+            }
+            assert!(free > levels.uploads, "{size}: {free} of {levels:?}");
+            assert!(levels.device_rate(free).unwrap() > first_rate / 4, "{size}: {free}");
         }
     }
 

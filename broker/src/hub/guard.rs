@@ -64,6 +64,8 @@ pub async fn watch(
         metrics::process::disk_refusals(telemetry.is_active(), registry.is_active());
         let elapsed = std::mem::replace(&mut sampled_at, Instant::now()).elapsed();
         condition.disk.update(levels.device_rate(free), elapsed, telemetry.is_active());
+        let (burst, rate) = levels.device_budget(free);
+        condition.disk.update_budget(burst, rate, elapsed);
         condition.disk_shortage.store(levels.shortage(free), Ordering::Relaxed);
         let resident = metrics::process::sample(disk, memory_max);
         // The clients that use most make room before others are refused.

@@ -1,7 +1,8 @@
 //! Limits the write rate of each device when disk space gets scarce.
 //!
 //! The node counts how many bytes one device may have written by now, in [`DiskShares`]; each active device counts how many it
-//! has written, in [`WrittenBytes`]. A device that is ahead has to wait. With enough space this costs one load per batch.
+//! has written, in [`WrittenBytes`]. A device that is ahead has to wait. There are two such limits: one for
+//! the rate, and a budget with a large burst and a low rate, which only a device that keeps sending much reaches. With enough space this costs one load per batch.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,22 +20,54 @@ pub(crate) const CHANGE_BYTES: usize = 512;
 const UNLIMITED: u64 = u64::MAX;
 
 /// The limits of this node, the same for every device.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct DiskShares {
-    /// Bytes that one device may have written since the start of the node, or [`UNLIMITED`].
-    allowance: AtomicU64,
-    /// The allowance when it was last limited: it goes on from there.
-    granted: AtomicU64,
+    rate: Allowance,
+    budget: Allowance,
+    /// Bytes that a device may be ahead of `budget`.
+    budget_burst: AtomicU64,
     telemetry_refused: AtomicBool,
 }
 
-impl Default for DiskShares {
+#[derive(Debug)]
+struct Allowance {
+    /// Bytes that one device may have written since the start of the node, or [`UNLIMITED`].
+    bytes: AtomicU64,
+    /// The bytes when they were last limited: they go on from there.
+    granted: AtomicU64,
+}
+
+impl Default for Allowance {
     fn default() -> Self {
-        Self {
-            allowance: AtomicU64::new(UNLIMITED),
-            granted: AtomicU64::new(0),
-            telemetry_refused: AtomicBool::new(false),
+        Self { bytes: AtomicU64::new(UNLIMITED), granted: AtomicU64::new(0) }
+    }
+}
+
+impl Allowance {
+    fn update(&self, rate: Option<u64>, elapsed: Duration) {
+        let bytes = rate.map_or(UNLIMITED, |rate| {
+            let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+            let more = rate.saturating_mul(millis) / 1000;
+            let granted = self.granted.load(Ordering::Relaxed).saturating_add(more);
+            self.granted.store(granted, Ordering::Relaxed);
+            granted
+        });
+        self.bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    fn charge(&self, written: &AtomicU64, bytes: usize) {
+        let allowance = self.bytes.load(Ordering::Relaxed);
+        if allowance != UNLIMITED {
+            // The closure never refuses.
+            let _ = written.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |written| {
+                Some(written.max(allowance).saturating_add(bytes as u64))
+            });
         }
+    }
+
+    fn is_exceeded(&self, written: &AtomicU64, tolerance: u64) -> bool {
+        // The sum saturates, so nobody is ahead of an unlimited allowance.
+        written.load(Ordering::Relaxed) > self.bytes.load(Ordering::Relaxed).saturating_add(tolerance)
     }
 }
 
@@ -43,14 +76,13 @@ impl DiskShares {
     /// limit; `elapsed` is the time since the last call. Only one thread may call this.
     pub(crate) fn update(&self, rate: Option<u64>, elapsed: Duration, telemetry_refused: bool) {
         self.telemetry_refused.store(telemetry_refused, Ordering::Relaxed);
-        let allowance = rate.map_or(UNLIMITED, |rate| {
-            let millis = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
-            let more = rate.saturating_mul(millis) / 1000;
-            let granted = self.granted.load(Ordering::Relaxed).saturating_add(more);
-            self.granted.store(granted, Ordering::Relaxed);
-            granted
-        });
-        self.allowance.store(allowance, Ordering::Relaxed);
+        self.rate.update(rate, elapsed);
+    }
+
+    /// The same for the budget: a device that has written `burst` bytes more than `rate` permits continues at this rate.
+    pub(crate) fn update_budget(&self, burst: u64, rate: Option<u64>, elapsed: Duration) {
+        self.budget_burst.store(burst, Ordering::Relaxed);
+        self.budget.update(rate, elapsed);
     }
 
     /// `StorageFull` while telemetry is refused.
@@ -64,7 +96,10 @@ impl DiskShares {
 
 /// Bytes written by one device. Counted only while the allowance is limited.
 #[derive(Debug, Default)]
-pub(crate) struct WrittenBytes(AtomicU64);
+pub(crate) struct WrittenBytes {
+    rate: AtomicU64,
+    budget: AtomicU64,
+}
 
 impl WrittenBytes {
     /// `Busy` while the device is ahead of its share.
@@ -79,24 +114,19 @@ impl WrittenBytes {
 
     /// Counts bytes that were accepted.
     pub(crate) fn add(&self, bytes: usize, shares: &DiskShares) {
-        let allowance = shares.allowance.load(Ordering::Relaxed);
-        if allowance != UNLIMITED {
-            // The closure never refuses.
-            let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |written| {
-                Some(written.max(allowance).saturating_add(bytes as u64))
-            });
-        }
+        shares.rate.charge(&self.rate, bytes);
+        shares.budget.charge(&self.budget, bytes);
     }
 
     /// Whether forgetting this count would give the device more than its share.
     pub(crate) fn matters(&self, shares: &DiskShares) -> bool {
-        self.is_ahead(shares, 0)
+        shares.rate.is_exceeded(&self.rate, 0) || shares.budget.is_exceeded(&self.budget, BURST_BYTES)
     }
 
     fn is_ahead(&self, shares: &DiskShares, tolerance: u64) -> bool {
-        let allowance = shares.allowance.load(Ordering::Relaxed);
-        // The sum saturates, so nobody is ahead of an unlimited allowance.
-        self.0.load(Ordering::Relaxed) > allowance.saturating_add(tolerance)
+        let burst = shares.budget_burst.load(Ordering::Relaxed);
+        shares.rate.is_exceeded(&self.rate, tolerance)
+            || shares.budget.is_exceeded(&self.budget, burst.saturating_add(tolerance))
     }
 }
 

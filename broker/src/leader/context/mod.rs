@@ -25,7 +25,7 @@ pub(super) use append::EventContext;
 pub(super) use configurations::Configurations;
 pub(super) use configured_twins::to_twin_update;
 pub(super) use deferred_presences::PresenceUpdate;
-pub(super) use disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};
+pub(crate) use disk_share::{CHANGE_BYTES, DiskShares, WrittenBytes};
 pub(crate) use facts::{NodeCondition, NodeFacts};
 pub(super) use gateway_changes::GatewayChange;
 pub(crate) use in_flight::{Admission, Budget, counted_bytes};
