@@ -19,8 +19,8 @@ use crate::outbound::{Networks, Outbound};
 const PART_BYTES: usize = 32 << 20;
 /// Bytes per request of a download. The outbound client refuses much larger responses.
 const RANGE_BYTES: usize = 4 << 20;
-/// Without other credentials, the library asks the metadata service of EC2 at this address.
-const METADATA_SERVICE: &str = "169.254.169.254";
+/// Without other credentials, the library asks the metadata service of EC2 for this path.
+const METADATA_SERVICE: &str = "/latest/api/token";
 const FORBIDDEN_HINT: &str = "; the credentials must permit to read, write, list and delete in the whole bucket or container";
 
 struct BucketFolder {

@@ -8,8 +8,8 @@
 pub(crate) mod backup;
 pub mod commands;
 mod event_batch;
-pub(crate) mod format_2;
 pub(crate) mod event_index;
+pub(crate) mod format_2;
 mod guarded_store;
 pub(crate) mod hole;
 pub mod index;

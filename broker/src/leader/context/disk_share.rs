@@ -67,7 +67,8 @@ impl Allowance {
 
     fn is_exceeded(&self, written: &AtomicU64, tolerance: u64) -> bool {
         // The sum saturates, so nobody is ahead of an unlimited allowance.
-        written.load(Ordering::Relaxed) > self.bytes.load(Ordering::Relaxed).saturating_add(tolerance)
+        written.load(Ordering::Relaxed)
+            > self.bytes.load(Ordering::Relaxed).saturating_add(tolerance)
     }
 }
 
@@ -120,7 +121,8 @@ impl WrittenBytes {
 
     /// Whether forgetting this count would give the device more than its share.
     pub(crate) fn matters(&self, shares: &DiskShares) -> bool {
-        shares.rate.is_exceeded(&self.rate, 0) || shares.budget.is_exceeded(&self.budget, BURST_BYTES)
+        shares.rate.is_exceeded(&self.rate, 0)
+            || shares.budget.is_exceeded(&self.budget, BURST_BYTES)
     }
 
     fn is_ahead(&self, shares: &DiskShares, tolerance: u64) -> bool {
