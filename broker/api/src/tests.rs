@@ -162,7 +162,8 @@ fn only_commands_that_delete_data_free_space() {
 }
 
 #[test]
-fn a_full_disk_accepts_only_the_documents_with_the_running_time_the_layout_and_kafka_groups() {
+fn a_full_disk_accepts_only_the_documents_with_the_running_time_the_layout_kafka_groups_and_losses()
+{
     for kind in DocumentKind::ALL {
         let document =
             Document { id: "a".into(), etag: "b".into(), body: Bytes::new(), label: String::new() };
@@ -170,7 +171,13 @@ fn a_full_disk_accepts_only_the_documents_with_the_running_time_the_layout_and_k
         let encoded = commands::encode(&command);
         assert_eq!(
             commands::frees_space(&encoded),
-            matches!(kind, DocumentKind::Cluster | DocumentKind::Layout | DocumentKind::KafkaGroup),
+            matches!(
+                kind,
+                DocumentKind::Cluster
+                    | DocumentKind::Layout
+                    | DocumentKind::KafkaGroup
+                    | DocumentKind::Loss
+            ),
             "{kind:?}"
         );
         assert_eq!(commands::decode(&encoded), Ok(command));

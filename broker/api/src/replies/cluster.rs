@@ -517,7 +517,12 @@ mod tests {
         for (end_of_name, _) in text.match_indices("\":") {
             let mut renamed = text.clone();
             renamed.insert(end_of_name, '2');
-            assert!(serde_json::from_str::<ClusterStatus>(&renamed).is_err(), "{renamed}");
+            // In a rolling upgrade, the status can come from version 0.2, which lacks these.
+            let is_optional = ["\"awaited_nodes", "\"damaged"]
+                .iter()
+                .any(|name| text[..end_of_name].ends_with(name));
+            let parsed = serde_json::from_str::<ClusterStatus>(&renamed);
+            assert_eq!(parsed.is_ok(), is_optional, "{renamed}");
         }
     }
 }
