@@ -76,9 +76,10 @@ impl PreparedConfiguration {
         let higher = Vec::from_iter(layers.iter().filter(|other| other.rank() < self.rank()));
         self.modules.iter().all(|(module, own)| {
             let mut above = higher.iter().filter_map(|other| other.modules.get(module));
-            match own.values.is_empty() {
-                true => above.any(|other| other.is_base),
-                false => own.values.keys().all(|path| above.clone().any(|it| it.replaces(path))),
+            if own.values.is_empty() {
+                above.any(|other| other.is_base)
+            } else {
+                own.values.keys().all(|path| above.clone().any(|it| it.replaces(path)))
             }
         })
     }

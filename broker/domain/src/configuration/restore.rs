@@ -45,9 +45,10 @@ impl Assignments {
     ) {
         for ended in all.clone().filter(|one| one.is_rolled_back) {
             let Some(earlier) = self.0.get(&ended.id) else { continue };
-            let earlier = match ended.restores {
-                true => earlier.replaced.clone(),
-                false => ended.own.values.keys().map(|path| (path.clone(), Value::Null)).collect(),
+            let earlier = if ended.restores {
+                earlier.replaced.clone()
+            } else {
+                ended.own.values.keys().map(|path| (path.clone(), Value::Null)).collect()
             };
             for successor in all.clone().filter(|one| one.rank() < ended.rank()) {
                 let Some(assignment) = self.0.get_mut(&successor.id) else { continue };

@@ -72,9 +72,10 @@ impl Configurator<'_> {
     ) -> Result<u64, HubError> {
         let below = format!("rollouts.[[{}]].position < {threshold}", rollout.id);
         let condition = format!("{} AND {below}", select_waiting(rollout));
-        let selection = match has_modules(rollout) {
-            true => SelectionText::Modules(condition),
-            false => SelectionText::Devices(condition),
+        let selection = if has_modules(rollout) {
+            SelectionText::Modules(condition)
+        } else {
+            SelectionText::Devices(condition)
         };
         let mut admitted = 0;
         let mut next = Some(start_of(partition));

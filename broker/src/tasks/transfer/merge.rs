@@ -117,9 +117,10 @@ impl<'a> Merger<'a> {
                 Ok(None) => return Ok(Ok(LineEffect::Skipped)),
                 Err(error) => return Ok(Err(error)),
             };
-            let error = match self.options.dry_run {
-                true => None,
-                false => execute(self.work, &operation, false).await?,
+            let error = if self.options.dry_run {
+                None
+            } else {
+                execute(self.work, &operation, false).await?
             };
             let Some(error) = error else {
                 let exists = stored.is_some() && !is_placeholder || self.has_created(&identity);
