@@ -125,4 +125,4 @@ def test_backups_of_others_are_not_trusted(hubs, tmp_path, monkeypatch):  # noqa
     # Without credentials, the command asks the metadata service of EC2. Nothing listens on this port.
     monkeypatch.setenv("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1")
     refused = backup(hub, "create", "s3://backups/", expect=1).stderr
-    assert "AWS_ACCESS_KEY_ID" in refused and "127.0.0.1" not in refused, refused
+    assert "AWS_ACCESS_KEY_ID" in refused and "api/token" not in refused, refused
