@@ -66,6 +66,8 @@ pub(super) struct Device {
     pub(super) desired_sent: u64,
     /// The number under which the connection tracks its arrival.
     pub(super) desired_number: u64,
+    /// The version in the twin that the client has read before it subscribed. It needs no notification up to this one.
+    desired_read: u64,
     pub(super) nonce: Nonce,
     pub(super) faults: Option<Box<Faults>>,
     state: State,
@@ -133,6 +135,7 @@ impl Device {
             answers: VecDeque::new(),
             desired_sent: 0,
             desired_number: 0,
+            desired_read: 0,
             nonce: methods::nonce(),
             faults: None,
             state: State::Opening(Box::new(opening)),
@@ -676,6 +679,9 @@ impl Device {
             sent != SendResult::Done
         });
         self.desired_sent = self.desired_sent.max(desired);
+        if !self.sent_features.desired {
+            self.desired_read = self.desired_read.max(desired);
+        }
         if self.answers.is_empty() {
             self.answers = Default::default();
         }
@@ -693,6 +699,9 @@ impl Device {
     pub(super) fn send_notices(&mut self, connection: &mut Connection) -> bool {
         // A change waits until all of these links have credit, so that none of them misses it.
         while let Some(notice) = self.inbox.next_desired() {
+            if notice.version <= self.desired_read {
+                continue;
+            }
             let message = twin::notice(&notice);
             let blocked = match self.subscribers().find(|link| !connection.can_send(*link)) {
                 Some(_) => Some(SendResult::NoCredit),
