@@ -12,6 +12,7 @@ from azure.core.exceptions import AzureError
 import eventhub
 import processor
 from blobs import CONTAINER, WrongBytes, open_account, read_version
+from check_readers import check_endpoint, check_kafka
 from check_sessions import (
     Sessions,
     check_connections,
@@ -24,6 +25,7 @@ from check_sessions import (
 )
 from check_storage import SHOWN, check_checkpoints, check_files, check_leases
 from check_topics import check_topics
+from endpoint import deliver_rest
 from history import OK, REFUSED, RESTORE_JUMP_MIN, UNKNOWN, read
 from load_leases import read_checkpoint
 from waiting import until
@@ -208,6 +210,7 @@ def count(requests):
 def check_all(cluster, faults):
     """Returns (problems, details) for all rules."""
     histories = cluster.directory / "history"
+    deliver_rest(cluster)
     requests = list(read(histories))
     counts, definite = count(requests)
     sessions, events = Sessions(requests, faults), stored_events(cluster)
@@ -220,11 +223,15 @@ def check_all(cluster, faults):
     unreadable, last_reads = read_storage(cluster, requests)
     problems += unreadable
     requests += last_reads
+    # Before the events get other numbers.
+    kafka = check_kafka(requests, events)
     close_gaps(requests, events, sum(fault["kind"] == "restore" for fault in faults))
     for name, (found, detail) in {
         "telemetry": check_telemetry(requests, events),
         "commands": check_commands(cluster, requests),
         "consumers": check_consumers(requests),
+        "kafka": kafka,
+        "endpoint": check_endpoint(requests),
         "linearizable": check_order(histories),
         "connections": check_connections(sessions),
         "presence": check_presence(sessions, requests, events),

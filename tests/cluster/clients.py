@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import endpoint
 from history import last_time
 from launch import HERE, SDK
 from routing import route
@@ -66,6 +67,7 @@ class Clients:
         # The service of the Python SDK sends commands to the listening devices.
         self.names["load_python.py"] += [name for name in self.names["load_paho.py"] if "_listen_" in name]
         self.processes = {}
+        self.endpoint = None
         # Times continue after those of previous runs, also if the machine has restarted since.
         self.base = max(0, last_time(self.histories) - time.monotonic_ns() + 1)
 
@@ -74,11 +76,14 @@ class Clients:
         return time.monotonic_ns() + self.base
 
     def register(self):
-        """Creates the devices that do not exist yet, and the route that stores when the hub regards one as disconnected."""
+        """Creates the devices that do not exist yet, the webhook, and the route that stores when the hub regards one as disconnected."""
         registry = self.cluster.registry.reuse_connections()
         answer = registry.request("PUT", "/routing/routes/disconnects", DISCONNECTS)
         assert answer.status < 300, answer
         file = self.directory / "devices.json"
+        for path, body in {} if file.exists() else endpoint.CHANGES.items():
+            answer = registry.request("PUT", path, body)
+            assert answer.status < 300, answer
         records = json.loads(file.read_text()) if file.exists() else {}
         new = sorted({name for names in self.names.values() for name in names} - records.keys())
         with ThreadPoolExecutor(16) as pool:
@@ -86,6 +91,7 @@ class Clients:
         file.write_text(json.dumps(records))
 
     def start(self):
+        self.endpoint = endpoint.Endpoint(self.histories)
         self.register()
         for program, names in self.names.items():
             self.start_program(program, names)
@@ -94,12 +100,14 @@ class Clients:
             os.setpriority(os.PRIO_PROCESS, self.processes[FLEET].pid, -12)
 
     def start_topics(self):
+        """Starts the clients that version 0.1 cannot serve: those of free topics, and of Kafka."""
         # Later runs must find the account and the rules of the first.
         if not any(self.histories.glob("*-load_topics.jsonl")):
             for path, body in TOPIC_ACCESS.items():
                 answer = self.cluster.registry.request("PUT", path, body)
                 assert answer.status < 300, answer
         self.start_program(TOPICS, [])
+        self.start_program("load_kafka.py", [])
 
     def start_program(self, program, names):
         command = [f"{os.environ['IRONHUB_SDK']}/node/node"] if program.endswith(".mjs") else [sys.executable]
@@ -156,3 +164,6 @@ class Clients:
                 process.kill()
                 process.wait()
         self.processes = {}
+        if self.endpoint:
+            self.endpoint.close()
+            self.endpoint = None

@@ -187,6 +187,13 @@ def loss(cluster, machine, random):
     return f"node {machine.number} loses {share:.0%} of its packets"
 
 
+@fault("delay", "the round trip between a node and the others takes 20 to 160 ms", 3, 10, weight=3)
+def delay(cluster, machine, random):
+    seconds = random.choice([0.01, 0.04, 0.08])
+    cluster.network.delay(machine.number, seconds)
+    return f"the round trip between node {machine.number} and the others takes {2000 * seconds:.0f} ms"
+
+
 @fault(
     "mtu",
     "large packets are lost between a node and the others, in one direction or in both",

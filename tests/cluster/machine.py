@@ -1,8 +1,10 @@
 """A node with a network, a disk and a clock of its own."""
 
 import contextlib
+import re
 import shutil
 import signal
+from pathlib import Path
 
 from clock import Clock
 from disk import Disk
@@ -86,6 +88,11 @@ class Machine(Node):
             with contextlib.suppress(FileNotFoundError):
                 total += file.stat().st_size
         return total
+
+    def measure_memory(self):
+        """Returns the largest resident memory that the running process has had, in bytes."""
+        status = Path(f"/proc/{self.process.pid}/status").read_text()
+        return int(re.search(r"VmHWM:\s*(\d+)", status)[1]) * 1024
 
     def count_rebuilds(self):
         """Returns how often the node has restarted by itself to rebuild damaged state."""

@@ -4,10 +4,13 @@ import subprocess
 import threading
 from pathlib import Path
 
+from delay import DEVICE, DelayDevice
 from waiting import until
 
 # The address of the tests, the load balancer and the clients.
 CLIENTS = "10.0.0.254"
+# The routing table for delayed packets.
+DELAYED = 100
 
 
 def run(*command):
@@ -28,6 +31,7 @@ class Network:
         self.spares = {number: f"10.0.1.{number}" for number in self.addresses}
         self.holders = {number: self.connect(number, address) for number, address in self.addresses.items()}
         self.flapping = None
+        self.delaying = None
 
     def connect(self, number, address):
         """Creates the namespace of a node. It exists as long as the returned process."""
@@ -114,6 +118,19 @@ class Network:
         """Drops this share of the packets that a node sends."""
         self.drop("-s", self.match(number), "-m", "statistic", "--mode", "random", "--probability", share)
 
+    def delay(self, number, seconds):
+        """Delays the packets between a node and the others, in both directions."""
+        self.delaying = DelayDevice(seconds)
+        # The packets return through another device than that of their source.
+        for device in ("all", DEVICE):
+            Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0")
+        run("ip", "link", "set", DEVICE, "txqueuelen", 10_000, "up")
+        run("ip", "route", "add", "default", "dev", DEVICE, "table", DELAYED)
+        run("ip", "rule", "add", "iif", f"node{number}", "table", DELAYED)
+        for other in self.addresses.keys() - {number}:
+            for address in (self.addresses[number], self.spares[number]):
+                run("ip", "rule", "add", "iif", f"node{other}", "to", address, "table", DELAYED)
+
     def flap(self, number, down=0.7, up=0.7):
         """Isolates a node again and again, until `heal`."""
         stop = threading.Event()
@@ -130,6 +147,10 @@ class Network:
         self.flapping = (stop, thread)
 
     def heal(self):
+        if self.delaying:
+            run("ip", "rule", "flush", "table", DELAYED)
+            self.delaying.close()
+            self.delaying = None
         if self.flapping:
             stop, thread = self.flapping
             stop.set()

@@ -20,15 +20,16 @@ from waiting import until
 LONG_SHARE = 0.06
 # So short that the nodes cut their logs between restarts, and that a node that was away may need snapshots.
 LOG_BYTES = 1 << 20
+# The limit of a node in a container of 1 GiB, which is the default of the chart.
+MEMORY_BYTES = 819 << 20
 
 
 class Campaign:
     """Its state is in `directory`, so that it can continue. With `balanced`, each fault waits for balanced leaders."""
 
     def __init__(self, directory, seed=None, scale=1.0, partitions=8, largest_file=0, balanced=False, **size):
-        self.cluster = Cluster(
-            directory, "--hub-partitions", str(partitions), "--limits-log-bytes", str(LOG_BYTES), **size
-        )
+        limits = ("--limits-log-bytes", str(LOG_BYTES), "--limits-memory-bytes", str(MEMORY_BYTES))
+        self.cluster = Cluster(directory, "--hub-partitions", str(partitions), *limits, **size)
         self.file = self.cluster.directory / "campaign.json"
         self.state = json.loads(self.file.read_text()) if self.file.exists() else {"runs": 0, "faults": []}
         self.state["runs"] += 1
@@ -144,6 +145,8 @@ class Campaign:
                 self.cluster.until_whole("the comparison of all replicas")
             self.clients.until_served(description)
             self.check_logs(description)
+            peaks = [one.measure_memory() for one in self.cluster.machines]
+            assert max(peaks) <= MEMORY_BYTES, f"the nodes have used {peaks} bytes of memory after: {description}"
         except AssertionError as error:
             record["problem"] = str(error)
             self.cluster.heal()

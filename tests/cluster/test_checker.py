@@ -3,12 +3,14 @@
 import json
 import os
 import subprocess
+import zlib
 from types import SimpleNamespace
 
 import pytest
 
 import history
 from check import check_consumers
+from check_readers import check_endpoint, check_kafka
 from check_storage import SECOND, check_checkpoints, check_files, check_leases
 from content import Stream, find_difference, generate
 from load_consumers import Processor
@@ -211,3 +213,26 @@ def test_each_wrong_byte_of_a_download_is_found():
     assert find_difference("seed", 100, [content[:99]]) == 99
     assert find_difference("seed", 100, [content, b"x"]) == 100
     assert find_difference("seed", 100, [generate("other", 100)]) == 0
+
+
+@pytest.mark.parametrize(
+    ("fetched", "problem"),
+    [
+        ([(0, "a"), (1, "b"), (1, "b")], None),
+        ([(0, "a"), (2, "c")], "skipped 1 events: [1]"),
+        ([(0, "a"), (1, "b"), (1, "x")], "other events at the offsets [1]"),
+    ],
+)
+def test_kafka_consumers_must_get_the_stored_events(fetched, problem):
+    events = {"0": [(number, "device", body) for number, body in enumerate("abc")]}
+    notes = [{"op": "fetched", "key": "0", "value": [offset, zlib.crc32(body.encode())]} for offset, body in fetched]
+    assert [problem in found for found in check_kafka(notes, events)[0]] == ([True] if problem else [])
+
+
+def test_the_webhook_must_get_each_acknowledged_message():
+    sent = [
+        {"op": "telemetry", "key": "d", "value": n, "outcome": end} for n, end in enumerate(["ok", "ok", "unknown"])
+    ]
+    posted = [{"op": "posted", "key": "d", "value": number} for number in (0, 1)]
+    assert check_endpoint(sent + posted)[0] == []
+    assert check_endpoint(sent + posted[1:])[0] == ["the webhook lacks 1 acknowledged messages: [('d', 0)]"]

@@ -23,3 +23,4 @@ def test_no_promise_was_broken(campaign):
         and details["presence"]["queries"]
     )
     assert details["reported"]["acknowledged"] and details["desired"]["notifications"] and details["methods"]["arrived"]
+    assert details["kafka"]["fetched"] > 500 and details["endpoint"]["posted"] > 500
