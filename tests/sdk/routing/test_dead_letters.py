@@ -61,6 +61,16 @@ def test_a_server_that_refuses_everything_causes_no_dead_letter(hub, device, web
     assert health(hub, "hook")["waitingDeadLetters"] == 0
 
 
+def test_an_endpoint_with_the_name_of_a_deleted_one_starts_without_failures(hub, device, webhook):
+    document = webhook_routing(webhook(lambda *_: 500), retryDelayInSeconds=600)
+    for _ in range(5):
+        put(hub, document)
+        assert health(hub, "hook")["failedAttempts"] == 0
+        eventhub.send(device, 1)
+        until(lambda: health(hub, "hook")["failedAttempts"] == 1, "the failure")
+        put(hub, {})
+
+
 async def test_dead_letters_stay_with_a_webhook_that_gets_other_logs(hub, device, webhook):
     server = webhook(rejecting(400))
     document = webhook_routing(server)

@@ -95,13 +95,17 @@ impl EndpointLog {
         self.state.health.count_failure(&self.endpoint, self.partition.id(), why, clock::now());
     }
 
-    /// Waits before the next attempt, unless somebody asks for it earlier. `last` is the time from then until the last attempt.
-    pub(super) async fn pause(&self, pause: Duration, last: Option<Duration>) {
+    /// Counts a failed attempt, and waits for the next one, unless somebody asks for it earlier. `last` is the time from then until
+    /// the last attempt.
+    pub(super) async fn pause(&self, why: &str, pause: Duration, last: Option<Duration>) {
         let next = UnixMs(clock::now().0 + pause.as_millis() as u64);
         let last = last.map(|last| UnixMs(next.0 + last.as_millis() as u64));
         let retry =
             self.state.health.plan_attempts(&self.endpoint, self.partition.id(), next, last);
-        let _ = tokio::time::timeout(pause, retry.notified()).await;
+        // An operator who sees the failure must be able to end this pause.
+        let requested = retry.notified();
+        self.count_failure(why);
+        let _ = tokio::time::timeout(pause, requested).await;
     }
 
     /// Loads the stored cursor. Retries until it succeeds.

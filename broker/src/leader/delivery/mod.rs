@@ -126,6 +126,11 @@ impl Deliveries {
             for task in &ended.tasks {
                 self.state.health.waiting(&ended.config.endpoint.name, task.partition.id(), None);
             }
+            if next.is_none() {
+                // A new endpoint can already have its name.
+                let ended = &ended.config.endpoint.name;
+                self.state.health.keep(|name| !ended.eq_ignore_ascii_case(name));
+            }
         }
         for (stream, config) in configs {
             meters::set_paused(&config.endpoint.name, config.endpoint.kind.is_paused());

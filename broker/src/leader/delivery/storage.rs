@@ -69,9 +69,9 @@ pub(super) async fn run(mut endpoint_log: EndpointLog, settings: Settings, blobs
                 drop(spans);
                 let partition = endpoint_log.partition.id();
                 tracing::warn!(endpoint = endpoint_log.endpoint, %partition, %error, "failed to write a blob");
-                endpoint_log.count_failure(&error.to_string());
                 let pause = pauses.next().unwrap_or(PAUSE_MAX);
-                endpoint_log.pause(pause.mul_f64(1.0 - rand::random::<f64>() / 2.0), None).await;
+                let pause = pause.mul_f64(1.0 - rand::random::<f64>() / 2.0);
+                endpoint_log.pause(&error.to_string(), pause, None).await;
             }
         }
     }

@@ -108,8 +108,8 @@ impl Delivery {
                 // The search for a refused event is no failure of the endpoint.
                 meters::count_retried(&self.log.endpoint);
             } else {
-                self.log.count_failure(&failure.why);
-                self.log.pause(pause, self.attempts.remaining_time(&self.webhook)).await;
+                let last = self.attempts.remaining_time(&self.webhook);
+                self.log.pause(&failure.why, pause, last).await;
             }
         }
     }

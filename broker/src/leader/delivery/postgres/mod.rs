@@ -67,8 +67,7 @@ pub(super) async fn run(mut log: EndpointLog, table: Table, pool: Arc<Pool>) {
             Err(error) => {
                 let why = error.to_string();
                 tracing::debug!(endpoint = log.endpoint, partition = %log.partition.id(), why, "failed to deliver events");
-                log.count_failure(&why);
-                log.pause(pause.mul_f64(rand::random_range(0.5..1.0)), None).await;
+                log.pause(&why, pause.mul_f64(rand::random_range(0.5..1.0)), None).await;
                 pause = PAUSE_MAX.min(2 * pause);
                 batch_events = match error {
                     // With slow triggers, only a smaller batch ends in time.
