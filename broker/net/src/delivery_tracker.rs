@@ -19,6 +19,8 @@ pub struct DeliveryTracker(Option<Box<Sent>>);
 #[derive(Debug, Default)]
 struct Sent {
     latest: u64,
+    /// The client needs no separate copy of the items up to this one.
+    included: u64,
     /// An item that has left the hub, and the time of the first input after it.
     followed: Option<(u64, Instant)>,
 }
@@ -29,6 +31,17 @@ impl DeliveryTracker {
     pub fn send(&mut self, item: u64) {
         let sent = self.0.get_or_insert_default();
         sent.latest = sent.latest.max(item);
+    }
+
+    /// Like [`Self::send`], for output that makes `item` and all earlier ones [redundant](Self::is_redundant).
+    pub fn send_all_through(&mut self, item: u64) {
+        self.send(item);
+        self.0.get_or_insert_default().included = item;
+    }
+
+    /// Whether output whose arrival is not proven yet already includes `item`.
+    pub fn is_redundant(&self, item: u64) -> bool {
+        self.0.as_ref().is_some_and(|sent| item <= sent.included)
     }
 
     /// Notes input of the client, and returns the newest item whose arrival it proves. `has_left` returns whether the next hop has

@@ -46,8 +46,6 @@ pub(super) struct Downlink {
     hold_until: Option<Instant>,
     /// Versions of the desired properties that were sent to the client.
     desired: DeliveryTracker,
-    /// The version in the twin that the client has read before it subscribed. It needs no notification up to this one.
-    desired_read: u64,
     /// Subscriptions are stored.
     persistent: bool,
     /// As in [`StoredSession`].
@@ -81,7 +79,6 @@ impl Downlink {
             held,
             hold_until,
             desired: DeliveryTracker::default(),
-            desired_read: 0,
             persistent: terms.expiry_seconds > 0,
             expiry_seconds: resumed.and_then(|stored| stored.expiry_seconds),
             is_changed: false,
@@ -297,9 +294,11 @@ impl Downlink {
                 device.add_c2d_credit(credit);
             }
             if let Some(version) = progress.sent_desired {
-                self.desired.send(version);
-                if !self.sent_features.desired {
-                    self.desired_read = version;
+                if self.sent_features.desired {
+                    self.desired.send(version);
+                } else {
+                    // The client has read the twin before it subscribed.
+                    self.desired.send_all_through(version);
                 }
             }
             if progress.subscribed {
@@ -325,7 +324,7 @@ impl Downlink {
                     .into_iter()
                     .for_each(|message| self.send(message, identity, window, write_buffer));
             }
-            Push::Desired(notice) if notice.version <= self.desired_read => {}
+            Push::Desired(notice) if self.desired.is_redundant(notice.version) => {}
             Push::Desired(notice) => {
                 let topic = desired_properties_topic(notice.version);
                 if publish_at_most_once(&self.subscriptions, write_buffer, &topic, &notice.body) {
