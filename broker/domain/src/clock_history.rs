@@ -4,9 +4,7 @@
 //!
 //! 1. Only the running time deletes data: see [`RunningMs`] and [`ClockHistory::cautious_now`].
 //! 2. The clock only holds back messages that may have expired while the hub was stopped: see
-//!    [`ClockHistory::may_have_expired`].
-//!
-//! Messages of free topics are the exception, because their queues cannot hold one back: see [`ClockHistory::time_left`].
+//!    [`ClockHistory::may_have_expired`] and [`ClockHistory::check_expiry`].
 
 use serde_json::{Value, json};
 
@@ -57,6 +55,24 @@ pub enum TimeSource {
     Clock = 1,
     /// A time server has set the clock.
     TimeServer = 2,
+}
+
+/// Whether a message of a free topic has expired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    Valid,
+    /// It may have expired during a stop, and a time server will probably tell soon.
+    Pending,
+    /// It has expired during a stop, unless the clock is wrong.
+    Unconfirmed,
+    Expired,
+}
+
+/// Changes whenever the hub judges its stops differently.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ClockVersion {
+    span: Span,
+    is_starting: bool,
 }
 
 /// The clock of the machine on which the hub starts.
@@ -185,20 +201,31 @@ impl ClockHistory {
         is_overdue || stopped.is_none_or(|ms| entry.deadline.0 <= self.running.saturating_add(ms))
     }
 
-    /// The milliseconds until a message of a free topic expires, whose deadline was set in `run`.
-    ///
-    /// The stops since then count, and the running time that crashes have lost. Unless a time server confirms them, they count for at
-    /// most ten minutes. A wrong clock can therefore drop only messages that would soon expire anyway.
+    /// The milliseconds until a message of a free topic expires, whose deadline was set in `run`. The known stops since then count,
+    /// and the running time that crashes have lost.
     pub fn time_left(&self, deadline: RunningMs, run: u32) -> u64 {
-        let mut stopped = self.stopped_since(run).unwrap_or(0);
-        let was_synchronized =
-            |span: &Span| (span.run, span.source) == (run, TimeSource::TimeServer);
-        if stopped > SHORT_MS
-            && !(self.source() == TimeSource::TimeServer && self.spans.iter().any(was_synchronized))
-        {
-            stopped = SHORT_MS;
-        }
+        let stopped = self.stopped_since(run).unwrap_or(0);
         deadline.0.saturating_sub(self.running.saturating_add(stopped))
+    }
+
+    /// Judges a message of a free topic, whose deadline was set in `run`.
+    pub fn check_expiry(&self, deadline: RunningMs, run: u32) -> Expiry {
+        let was_synchronized =
+            self.spans.iter().any(|span| (span.run, span.source) == (run, TimeSource::TimeServer));
+        match self.stopped_since(run) {
+            _ if deadline.0 <= self.running => Expiry::Expired,
+            None => Expiry::Pending,
+            Some(_) if self.time_left(deadline, run) > 0 => Expiry::Valid,
+            Some(_) if !was_synchronized => Expiry::Unconfirmed,
+            Some(_) if self.source() == TimeSource::TimeServer => Expiry::Expired,
+            Some(stopped) if stopped > SHORT_MS && self.run_ms() < BOOT_MS => Expiry::Pending,
+            Some(_) => Expiry::Unconfirmed,
+        }
+    }
+
+    /// While it stays the same, a message that [`Self::check_expiry`] has not found valid stays so.
+    pub fn version(&self) -> ClockVersion {
+        ClockVersion { span: self.latest(), is_starting: self.run_ms() < BOOT_MS }
     }
 
     /// Whether the operator should check the clock: the hub has just started after a stop that seems long, or is unknown.

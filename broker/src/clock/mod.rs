@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ironhub_domain::c2d::Queue;
-use ironhub_domain::clock_history::{ClockHistory, EARLIEST, MachineClock, TimeSource};
+use ironhub_domain::clock_history::{
+    ClockHistory, ClockVersion, EARLIEST, Expiry, MachineClock, TimeSource,
+};
 use ironhub_domain::time::{HubTime, RunningMs, UnixMs};
 use ironhub_domain::topics::TopicMessage;
 use parking_lot::Mutex;
@@ -87,6 +89,16 @@ pub(crate) fn time_left(message: &TopicMessage) -> Option<u64> {
     let deadline = message.expires?;
     let left = with_history(|history| history.time_left(deadline, message.expiry_run));
     Some(left.unwrap_or(deadline.0))
+}
+
+/// Judges the deadline of a message of a free topic.
+pub(crate) fn check_expiry(deadline: RunningMs, run: u32) -> Expiry {
+    with_history(|history| history.check_expiry(deadline, run)).unwrap_or(Expiry::Pending)
+}
+
+/// Changes when [`check_expiry`] may release a message.
+pub(crate) fn version() -> ClockVersion {
+    with_history(|history| history.version()).unwrap_or_default()
 }
 
 /// The sequence numbers of the messages that must not be delivered, because they may have expired during a stop of the hub.

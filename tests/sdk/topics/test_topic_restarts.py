@@ -7,6 +7,7 @@ import pytest
 
 from free_topics import call
 from raw_mqtt5 import PUBREC
+from shifted_clock import shift_clock
 from topic_site import PERSISTENT, Site, numbers_of, topics_of
 from transfers import cli
 from waiting import LIMIT
@@ -69,6 +70,30 @@ def test_the_time_after_a_kill_counts_for_the_expiry_of_messages(new_hub):
         messages = client.read_until()
         assert sorted(topics_of(messages)) == topics
         assert all(500 < message.properties["message_expiry"] <= 997 for message in messages)
+
+
+@pytest.mark.one_node("it shifts the clock of one process")
+def test_a_clock_that_is_ahead_holds_messages_back_but_deletes_none(new_hub, tmp_path):
+    data = tmp_path / "shifted"
+    hub = new_hub(data=data).start()
+    site = Site(hub)
+    site.connect("reader", **PERSISTENT).subscribe("a/#").disconnect()
+    for topic, seconds in ("a/minutes", 300), ("a/hour", 3600):
+        site.connect().publish(topic, "x", retain=True, message_expiry=seconds)
+    site.until_session("reader", queuedMessages=2)
+    site.until_distributed()
+    hub.stop()
+
+    hub = new_hub(data=data, env=shift_clock(tmp_path, 7200)).start()
+    reader, late = site.connect("reader", **PERSISTENT), site.connect().subscribe("#")
+    late.publish("end", "end")
+    assert late.read_until() == []
+    reader.disconnect()
+    hub.stop()
+
+    new_hub(data=data).start()
+    site.connect().publish("a/end", "end")
+    assert topics_of(site.connect("reader", **PERSISTENT).read_until()) == ["a/minutes", "a/hour"]
 
 
 @pytest.mark.one_node("the client must be on the node that stops")

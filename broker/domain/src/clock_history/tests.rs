@@ -1,7 +1,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::{ClockHistory, MachineClock, TimeSource};
+use super::{ClockHistory, Expiry, MachineClock, TimeSource};
 use crate::c2d::{C2dMessage, DeliveryPolicy, Queue};
 use crate::time::{RunningMs, UnixMs};
 
@@ -318,15 +318,18 @@ fn a_time_server_enforces_the_expiry_that_the_sender_named() {
 }
 
 #[test]
-fn a_stop_counts_for_a_message_of_a_free_topic_as_far_as_the_clock_can_be_trusted() {
+fn a_stop_counts_for_a_message_of_a_free_topic_but_only_a_time_server_confirms_it() {
     // The stop, the error of the clock after it, whether a time server has set the clock before and after it, and the part that counts.
-    for (stopped, error, time_server, counted) in [
-        (MINUTE, 0, (false, false), MINUTE + 9 * SECOND),
-        (HOUR, 0, (true, true), HOUR + 9 * SECOND),
-        (HOUR, 0, (false, true), 10 * MINUTE),
-        (MINUTE, 400 * DAY, (true, false), 10 * MINUTE),
-        (MINUTE, -DAY, (true, false), 0),
-        (MINUTE, EPOCH, (true, false), 0),
+    for (stopped, error, time_server, counted, expiry) in [
+        (MINUTE, 0, (false, false), MINUTE + 9 * SECOND, Expiry::Valid),
+        (HOUR, 0, (true, true), HOUR + 9 * SECOND, Expiry::Valid),
+        (HOUR, 0, (false, true), HOUR + 9 * SECOND, Expiry::Valid),
+        (2 * DAY, 0, (true, true), DAY, Expiry::Expired),
+        (2 * DAY, 0, (false, false), DAY, Expiry::Unconfirmed),
+        (2 * DAY, 0, (false, true), DAY, Expiry::Unconfirmed),
+        (MINUTE, 400 * DAY, (true, false), DAY, Expiry::Pending),
+        (MINUTE, -DAY, (true, false), 0, Expiry::Valid),
+        (MINUTE, EPOCH, (true, false), 0, Expiry::Pending),
     ] {
         let mut hub = SimulatedHub::new(0);
         if time_server.0 {
@@ -343,6 +346,11 @@ fn a_stop_counts_for_a_message_of_a_free_topic_as_far_as_the_clock_can_be_truste
         }
         let left = hub.history.time_left(deadline, sent.run);
         assert_eq!(left, (DAY - counted) as u64, "{stopped}, {error}, {time_server:?}");
+        assert_eq!(hub.history.check_expiry(deadline, sent.run), expiry, "{stopped}, {error}");
+        let version = hub.history.version();
+        hub.run(10 * MINUTE);
+        assert_ne!(hub.history.check_expiry(deadline, sent.run), Expiry::Pending);
+        assert_ne!(hub.history.version(), version);
     }
 }
 

@@ -8,9 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
+use ironhub_domain::clock_history::{ClockHistory, Expiry};
 use ironhub_domain::event::Origin;
 use ironhub_domain::ids::{IdentityId, PartitionId};
 use ironhub_domain::partition::{PartitionLayout, Stream};
+use ironhub_domain::time::RunningMs;
 use ironhub_domain::topics::*;
 
 type Bodies = Rc<RefCell<BTreeMap<Serial, Arc<TopicMessage>>>>;
@@ -19,6 +21,7 @@ type Bodies = Rc<RefCell<BTreeMap<Serial, Arc<TopicMessage>>>>;
 pub struct Disk {
     pub rows: BTreeMap<Serial, TopicRow>,
     pub bodies: Bodies,
+    pub clock: Rc<RefCell<ClockHistory>>,
 }
 
 impl Disk {
@@ -28,7 +31,11 @@ impl Disk {
     }
 
     pub fn copy(&self) -> Self {
-        Self { rows: self.rows.clone(), bodies: Rc::new((*self.bodies).clone()) }
+        Self {
+            rows: self.rows.clone(),
+            bodies: Rc::new((*self.bodies).clone()),
+            clock: self.clock.clone(),
+        }
     }
 
     /// Only the counters stay after the last session.
@@ -42,7 +49,11 @@ impl Disk {
         layout: PartitionLayout,
         conditions: Conditions,
     ) -> TopicShard {
-        let mut loader = TopicShard::load(id, layout, Box::new(DiskHost(self.bodies.clone())));
+        let mut loader = TopicShard::load(
+            id,
+            layout,
+            Box::new(DiskHost(self.bodies.clone(), self.clock.clone())),
+        );
         self.rows.iter().for_each(|(key, row)| loader.add(*key, row.clone()));
         loader.finish(conditions)
     }
@@ -57,7 +68,7 @@ fn apply<T: Clone>(changes: &BTreeMap<Serial, Option<T>>, stored: &mut BTreeMap<
     }
 }
 
-struct DiskHost(Bodies);
+struct DiskHost(Bodies, Rc<RefCell<ClockHistory>>);
 
 impl Host for DiskHost {
     fn load_body(&self, message: Serial) -> Result<TopicMessage, HubError> {
@@ -67,6 +78,10 @@ impl Host for DiskHost {
 
     fn find_generation(&self, _: &IdentityId) -> Result<Option<String>, HubError> {
         Ok(None)
+    }
+
+    fn check_expiry(&self, deadline: RunningMs, run: u32) -> Expiry {
+        self.1.borrow().check_expiry(deadline, run)
     }
 
     fn reserve_retained(&self, _: &Owner, _: &TopicMessage) -> Option<Box<dyn Any>> {

@@ -12,4 +12,5 @@ mod rules;
 mod sim;
 mod single_shard;
 mod slices;
+mod stops;
 mod values;

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ironhub_domain::HubError;
+use ironhub_domain::clock_history::Expiry;
 use ironhub_domain::device::DeviceStatus;
 use ironhub_domain::event::Origin;
 use ironhub_domain::ids::IdentityId;
 use ironhub_domain::limits::D2C_MESSAGE_BYTES_MAX;
 use ironhub_domain::partition::Stream;
 use ironhub_domain::query::Row;
+use ironhub_domain::time::RunningMs;
 use ironhub_domain::topics::{Account, Host, Owner, Serial, TopicMessage};
 
 use crate::leader::Leader;
@@ -39,6 +41,10 @@ impl Host for PartitionHost {
             }
             (device, _) => device.map(|device| device.generation),
         })
+    }
+
+    fn check_expiry(&self, deadline: RunningMs, run: u32) -> Expiry {
+        clock::check_expiry(deadline, run)
     }
 
     fn reserve_retained(&self, owner: &Owner, message: &TopicMessage) -> Option<Box<dyn Any>> {

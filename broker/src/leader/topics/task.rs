@@ -342,6 +342,7 @@ fn read_conditions(
     Some(Conditions {
         now: time.running,
         run: time.run,
+        clock: clock::version(),
         access: facts.topic_access.load_full(),
         settings: settings.topics,
         device_rate: settings.device_rate,

@@ -7,6 +7,7 @@ use super::queue::InFlight;
 use super::session::Session;
 use super::{Context, RECEIVER_COST};
 use crate::HubError;
+use crate::clock_history::Expiry;
 use crate::device_log::{Cause, Event};
 use crate::limits::C2D_SHORT_NUMBERS;
 use crate::topics::limits::WATCHED_MESSAGES_MAX;
@@ -21,6 +22,14 @@ pub(super) const TURN_COST: usize = 128 << 10;
 const WRITE_COST: usize = 1024;
 /// The size of the messages that a watch keeps, unless it has only one.
 const WATCHED_BYTES_MAX: usize = 1 << 20;
+
+/// The fate of the first waiting message.
+pub(super) enum Taken {
+    Valid(Entry, Arc<TopicMessage>),
+    Dropped,
+    /// It still waits, or there is none.
+    Nothing,
+}
 
 impl Session {
     /// Whether somebody takes its messages now.
@@ -122,7 +131,11 @@ impl Session {
                 self.wake(context);
                 break;
             }
-            let Some((entry, message)) = self.take_valid(context)? else { continue };
+            let (entry, message) = match self.take_valid(context)? {
+                Taken::Valid(entry, message) => (entry, message),
+                Taken::Dropped => continue,
+                Taken::Nothing => break,
+            };
             let record = InFlightRecord { packet_id, ..InFlightRecord::default() };
             deliveries.push(to_delivery(&entry, packet_id, Stage::New, message));
             // After a failure, the message must neither get another id nor go to another member of its group.
@@ -138,22 +151,23 @@ impl Session {
         Ok(())
     }
 
-    /// Takes the next waiting message. Returns `None` if it is dropped.
-    pub(super) fn take_valid(
-        &mut self,
-        context: &mut Context,
-    ) -> Result<Option<(Entry, Arc<TopicMessage>)>, HubError> {
-        let Some(entry) = self.take_waiting() else { return Ok(None) };
+    pub(super) fn take_valid(&mut self, context: &mut Context) -> Result<Taken, HubError> {
+        let Some(first) = self.queue.waiting().front() else { return Ok(Taken::Nothing) };
         context.changes.cost += RECEIVER_COST;
-        let message = entry.message.load(&*context.host, &mut context.changes.cost)?;
-        if message.has_expired(context.conditions.now) {
+        let message = first.message.load(&*context.host, &mut context.changes.cost)?;
+        let expiry = context.check_expiry(&message);
+        if self.must_hold(expiry, context)? {
+            return Ok(Taken::Nothing);
+        }
+        let Some(entry) = self.take_waiting() else { return Ok(Taken::Nothing) };
+        if expiry != Expiry::Valid {
             self.drop_entry(entry, DropReason::Expired, context);
         } else if self.is_forbidden(&entry, &message) {
             self.drop_entry(entry, DropReason::NotAllowed, context);
         } else {
-            return Ok(Some((entry, message)));
+            return Ok(Taken::Valid(entry, message));
         }
-        Ok(None)
+        Ok(Taken::Dropped)
     }
 
     fn is_forbidden(&self, entry: &Entry, message: &TopicMessage) -> bool {

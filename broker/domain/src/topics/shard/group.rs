@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use super::changes::Changes;
-use super::delivery::TURN_COST;
+use super::delivery::{TURN_COST, Taken};
 use super::messages::{Entry, StoredMessage};
 use super::queue::InFlight;
 use super::quota::Quota;
@@ -286,10 +286,16 @@ impl Session {
                 break;
             } else if let Some(orphan) = orphan {
                 self.assign(orphan, member, context)?;
-            } else if let Some((entry, _body)) = self.take_valid(context)? {
-                let message = entry.message.serial;
-                self.queue.send(entry, InFlightRecord::default());
-                self.assign(message, member, context)?;
+            } else {
+                match self.take_valid(context)? {
+                    Taken::Valid(entry, _body) => {
+                        let message = entry.message.serial;
+                        self.queue.send(entry, InFlightRecord::default());
+                        self.assign(message, member, context)?;
+                    }
+                    Taken::Dropped => {}
+                    Taken::Nothing => break,
+                }
             }
         }
         Ok(())

@@ -8,6 +8,7 @@
 //! | `connections`, `operations` | connects and resumes; the PUBLISH, SUBSCRIBE and other packets of a client |
 //! | `outbox`, `intake` | envelopes to and from the shards |
 //! | `session`, `subscriptions`, `delivery` | the life of a session, its filters, and the messages to its client |
+//! | `expiry` | messages that may have expired during a stop of the hub |
 //! | `quota`, `throttle`, `turns`, `allowance` | the limits of each owner, and its share of the work |
 //! | `group`, `retained` | shared subscriptions; retained messages for new subscriptions |
 
@@ -15,6 +16,7 @@ mod allowance;
 mod changes;
 mod connections;
 mod delivery;
+mod expiry;
 mod filter_tree;
 mod group;
 mod inspection;
@@ -56,6 +58,7 @@ use super::{
     ShardCounters, TopicMessage, TopicRow, TopicSettings,
 };
 use crate::HubError;
+use crate::clock_history::{ClockVersion, Expiry};
 use crate::device::rate_limit::Volume;
 use crate::event::Origin;
 use crate::ids::{IdentityId, PartitionId};
@@ -88,6 +91,8 @@ pub trait Host {
     fn load_body(&self, message: Serial) -> Result<TopicMessage, HubError>;
     /// The generation id of a device or module in this partition, if it exists and is enabled.
     fn find_generation(&self, identity: &IdentityId) -> Result<Option<String>, HubError>;
+    /// Judges a deadline that was set in an earlier run of the hub.
+    fn check_expiry(&self, deadline: RunningMs, run: u32) -> Expiry;
     /// Reserves room within the limits of retained messages, until the result is dropped. Returns `None` if there is none.
     fn reserve_retained(&self, owner: &Owner, message: &TopicMessage) -> Option<Box<dyn Any>>;
     /// Encodes a message for the event logs to which it is routed. Fails if a route selects it and it is too large.
@@ -104,6 +109,7 @@ pub struct Conditions {
     pub now: RunningMs,
     /// See [`HubTime::run`](crate::time::HubTime::run).
     pub run: u32,
+    pub clock: ClockVersion,
     pub access: Arc<AccessList>,
     pub settings: TopicSettings,
     pub device_rate: Volume,
@@ -267,6 +273,9 @@ impl TopicShard {
         context.messages.limit_journal(context.conditions.memory_max);
         if !Arc::ptr_eq(&before.access, &context.conditions.access) {
             self.sessions.values_mut().for_each(|session| session.request_review(context));
+        }
+        if before.clock != context.conditions.clock {
+            self.sessions.values_mut().for_each(|session| session.review_held(context));
         }
         let has_wanted_slice = context.conditions.has_slice && context.allowances.wants_slice();
         if context.outbox.take_progress() | context.routes.take_progress() | has_wanted_slice {

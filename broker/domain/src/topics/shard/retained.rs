@@ -8,6 +8,7 @@ use super::subscriptions::Subscriber;
 use super::turns::Turns;
 use super::{Context, TopicShard};
 use crate::HubError;
+use crate::clock_history::Expiry;
 use crate::partition::KeyHash;
 use crate::topics::{
     Lane, Receiver, Retained, RetainedPage, RetainedQuery, RouteKey, Serial, SubscriptionRecord,
@@ -209,7 +210,7 @@ impl TopicShard {
         );
         let mut messages = page.messages;
         messages.retain(|Retained { message, .. }| {
-            !message.has_expired(context.conditions.now)
+            context.check_expiry(message) == Expiry::Valid
                 && !context.retained.is_superseded(read.session, message)
                 && session.grants.passes(&session.record.key, &message.topic)
         });

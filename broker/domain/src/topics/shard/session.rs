@@ -30,6 +30,8 @@ pub(super) struct Session {
     pub(super) grants: Grants,
     /// The rules may have changed since the messages up to this one were queued.
     pub(super) unchecked_through: Serial,
+    /// None of the waiting messages up to this one is valid by the current clock.
+    pub(super) held_through: Serial,
     pub(super) subscriptions: Subscriptions,
     pub(super) queue: Queue,
     pub(super) attachment: Option<Box<Attachment>>,
@@ -90,6 +92,7 @@ impl Session {
             quota,
             grants: Grants::default(),
             unchecked_through: context.changes.last(),
+            held_through: Serial::default(),
             subscriptions: Subscriptions::default(),
             queue: Queue::default(),
             attachment: None,
