@@ -222,7 +222,8 @@ pub struct RolloutProgress {
     pub changed: UnixMs,
     /// The number of stages that have begun.
     pub stage: usize,
-    /// Targets below this position take the values without an admission. Since version 0.3, these are none, or all in the last stage.
+    /// Targets below this position get the values without an admission. It is 0 before the last stage, and then covers all targets.
+    /// Only rollouts from version 0.2 have other values.
     pub threshold: u64,
     /// The failures at the last halt. They do not halt the rollout again after somebody has resumed it.
     pub accepted_failures: u64,

@@ -54,7 +54,7 @@ impl Retention {
 }
 
 impl Cutoff {
-    /// Keeps the events from `time` on, whatever their size.
+    /// Selects the events that are older than `time`. No size limit applies.
     pub fn before(log: &EventLog, time: UnixMs) -> Self {
         Retention { age_ms: 0, bytes_max: None }.cutoff(log, time)
     }

@@ -24,8 +24,8 @@ use crate::net::admission::{Held, Login};
 
 /// The size of a response above which the hub reads no further events, even if the client allows more.
 const RESPONSE_BYTES: usize = 1024 * 1024;
-/// While the clients of a policy use much memory, a response gets only this part of what is left, but at least the minimum. Many
-/// readers of a backlog then get small responses instead of losing their connections.
+/// A response uses at most the free memory of its policy divided by this number, but at least `RESPONSE_BYTES_MIN`. Many readers
+/// of a backlog then get small responses instead of losing their connections.
 const ROOM_PART: usize = 64;
 const RESPONSE_BYTES_MIN: usize = 16 * 1024;
 /// The stored size of the events in one read.

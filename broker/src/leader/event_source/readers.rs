@@ -46,7 +46,7 @@ impl Reader {
         }
     }
 
-    /// The loss of the events with these sequence numbers, unless there are none.
+    /// Describes the loss of the events with these sequence numbers. Returns `None` for an empty range.
     pub(super) fn report_loss(
         &self,
         stream: Stream,
