@@ -41,58 +41,42 @@ choice!(JobEvent {
 
 message!(DeviceJobError { 1 code, 2 description });
 
-/// A [`DeviceJob`] as it is stored. The key of the record contains the job and the identity.
-#[derive(Clone, Debug, PartialEq)]
-pub struct JobRow {
-    job_type: JobType,
-    status: DeviceJobStatus,
-    start: Option<UnixMs>,
-    end: Option<UnixMs>,
-    created: UnixMs,
-    updated: UnixMs,
-    outcome: Option<MethodAnswer>,
-    error: Option<DeviceJobError>,
-    generation: Option<String>,
-}
-message!(JobRow { 1 job_type, 2 status, 3 start, 4 end, 5 created, 6 updated, 7 outcome, 8 error, 9 generation });
-
-impl From<&DeviceJob> for JobRow {
-    fn from(row: &DeviceJob) -> Self {
-        let DeviceJob {
-            job_type,
-            status,
-            start,
-            end,
-            created,
-            updated,
-            outcome,
-            error,
-            generation,
-            ..
-        } = row.clone();
-        Self { job_type, status, start, end, created, updated, outcome, error, generation }
-    }
-}
-
-impl JobRow {
-    /// Adds the ids from the key.
-    pub fn with_key(self, job: JobId, identity: IdentityId) -> DeviceJob {
-        let Self { job_type, status, start, end, created, updated, outcome, error, generation } =
-            self;
-        DeviceJob {
-            identity,
-            job,
-            job_type,
-            status,
-            start,
-            end,
-            created,
-            updated,
-            outcome,
-            error,
-            generation,
+/// Declares [`JobRow`] and its conversions from one list of the fields that it shares with [`DeviceJob`].
+macro_rules! job_row {
+    ($($number:literal $field:ident: $type:ty),*) => {
+        /// A [`DeviceJob`] as it is stored. The key of the record contains the job and the identity.
+        #[derive(Clone, Debug, PartialEq)]
+        pub struct JobRow {
+            $($field: $type),*
         }
-    }
+        message!(JobRow { $($number $field),* });
+
+        impl From<&DeviceJob> for JobRow {
+            fn from(row: &DeviceJob) -> Self {
+                let row = row.clone();
+                Self { $($field: row.$field),* }
+            }
+        }
+
+        impl JobRow {
+            /// Adds the ids from the key.
+            pub fn with_key(self, job: JobId, identity: IdentityId) -> DeviceJob {
+                DeviceJob { identity, job, $($field: self.$field),* }
+            }
+        }
+    };
+}
+
+job_row! {
+    1 job_type: JobType,
+    2 status: DeviceJobStatus,
+    3 start: Option<UnixMs>,
+    4 end: Option<UnixMs>,
+    5 created: UnixMs,
+    6 updated: UnixMs,
+    7 outcome: Option<MethodAnswer>,
+    8 error: Option<DeviceJobError>,
+    9 generation: Option<String>
 }
 
 through!(
