@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use ironhub_client::RoutingList;
-use ironhub_domain::routing::RouteView;
+use ironhub_domain::routing::{RouteView, RoutingView};
 use serde_json::{Value, json};
 
 use super::confirmation::{Confirmation, hub};
@@ -260,7 +260,8 @@ fn read_document(file: &Path) -> Result<Value, String> {
 async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     let rest = args.connection.rest()?;
     // The fallback route always exists.
-    let may_replace = args.replace || args.name.eq_ignore_ascii_case("$fallback");
+    let is_fallback = args.name.eq_ignore_ascii_case("$fallback");
+    let may_replace = args.replace || is_fallback;
     let found = rest.route(&args.name).await;
     let before = found.as_ref().ok().cloned();
     check_replacement(&args.name, found, may_replace)?;
@@ -274,7 +275,18 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
     if before.is_some_and(|before| before != route) {
         args.confirmation.ask(hub::end_route(&rest, &args.name)).await?;
     }
+    let fed_events = feeds_events(&rest.routing().await?);
     let route = rest.put_route(&route).await?;
+    if fed_events
+        && !is_fallback
+        && rest.routing().await.is_ok_and(|routing| !feeds_events(&routing))
+    {
+        eprintln!(
+            "note: route {} selects all telemetry, so the event log events gets none of it from the fallback route, \
+             and its readers miss these messages. To keep them, repeat the command with --endpoint events --replace.",
+            args.name
+        );
+    }
     if args.json {
         return print_json(&route);
     }
@@ -283,6 +295,22 @@ async fn create(args: &CreateArgs) -> Result<(), CommandError> {
         "Telemetry that matches no route goes to the built-in endpoint only if the fallback route is enabled.",
     );
     Ok(())
+}
+
+/// Whether the built-in event log gets the telemetry that no condition selects. True without the fallback route, because
+/// no route then takes anything from it.
+fn feeds_events(routing: &RoutingView) -> bool {
+    let selects_all = |route: &&RouteView| {
+        let condition = route.condition.trim();
+        route.is_enabled
+            && route.source.eq_ignore_ascii_case(SOURCES[0])
+            && (condition.is_empty() || condition.eq_ignore_ascii_case("true"))
+    };
+    let routes = Vec::from_iter(routing.routes.iter().filter(selects_all));
+    let mut endpoints = routes.iter().flat_map(|route| &route.endpoint_names);
+    !routing.fallback_route.is_enabled
+        || routes.is_empty()
+        || endpoints.any(|name| name.eq_ignore_ascii_case("events"))
 }
 
 async fn test(args: &TestArgs) -> Result<(), CommandError> {

@@ -1,6 +1,8 @@
 """The commands `ironhub route` and `ironhub endpoint`."""
 
 import json
+import os
+import subprocess
 
 from commands import ironhub
 from eventhub import wait_for
@@ -47,3 +49,16 @@ async def test_commands_manage_routes_and_endpoints(hub, device):
     ironhub(hub, "route", "show", "hot", expect=1)
     put(hub, {})
     assert json.loads(ironhub(hub, "endpoint", "list", "--json")) == []
+
+
+def test_a_route_that_takes_all_telemetry_from_the_event_log_says_so(hub):
+    def create(*arguments):
+        command = [os.environ["IRONHUB_BIN"], "route", "create", "copy", "--replace", "--json", *arguments]
+        environment = {**os.environ, "IRONHUB_DATA_DIR": str(hub.data)}
+        return subprocess.run(command, capture_output=True, text=True, check=True, env=environment, timeout=60).stderr
+
+    ironhub(hub, "route", "set", "-", text="{}")
+    ironhub(hub, "endpoint", "create", "event-log", "copies")
+    assert "--endpoint events" not in create("--endpoint", "copies", "--condition", "level = 'high'")
+    assert "--endpoint events" not in create("--endpoint", "copies", "--endpoint", "events")
+    assert "--endpoint events" in create("--endpoint", "copies")
