@@ -1,6 +1,6 @@
 //! The stages of a rollout, which is a configuration as people see it (docs/features/rollouts.md).
 //!
-//! Each device has a fixed, random *position* in each rollout. Before the last stage, the hub counts the targets and admits as many as the
+//! Each device has a fixed, random *position* in each rollout. Until the rollout is completed, the hub counts the targets and admits as many as the
 //! stage has [vacancies](RolloutPlan::count_vacancies), by their positions. Their twins record that, so the hub stores no list of devices.
 
 use serde::{Deserialize, Serialize};
@@ -91,7 +91,7 @@ impl RolloutPlan {
         }
     }
 
-    /// The number of waiting targets that the hub must admit to the current stage, with its share. The last stage needs no admissions.
+    /// The number of waiting targets that the hub must admit to the current stage, with its share.
     pub fn count_vacancies(
         &self,
         progress: &RolloutProgress,
@@ -150,6 +150,7 @@ impl RolloutPlan {
             None => Step::Change(RolloutProgress {
                 state: RolloutState::Completed,
                 changed: now,
+                threshold: ALL_POSITIONS,
                 skips_stage: false,
                 ..*progress
             }),
@@ -222,7 +223,7 @@ pub struct RolloutProgress {
     pub changed: UnixMs,
     /// The number of stages that have begun.
     pub stage: usize,
-    /// Targets below this position get the values without an admission. It is 0 before the last stage, and then covers all targets.
+    /// Targets below this position get the values without an admission. It is 0 during the stages, and then covers all targets.
     /// Only rollouts from version 0.2 have other values.
     pub threshold: u64,
     /// The failures at the last halt. They do not halt the rollout again after somebody has resumed it.
@@ -247,11 +248,9 @@ impl RolloutProgress {
         }
     }
 
-    /// Makes a stage that version 0.2 has begun depend on admissions. Twins that have the values keep them.
+    /// Makes each stage depend on admissions, also one that version 0.2 has begun. Twins that have the values keep them.
     pub fn require_admissions(&mut self) {
-        if self.threshold < ALL_POSITIONS {
-            self.threshold = 0;
-        }
+        self.threshold = if self.state == RolloutState::Completed { ALL_POSITIONS } else { 0 };
     }
 
     pub fn begin_stage(self, threshold: u64, now: UnixMs) -> Self {

@@ -1,7 +1,7 @@
 //! Gives the values of a rollout to the devices of its stage.
 //!
-//! Before the last stage, no twin takes the values by itself, because only a count of all targets tells how many may have them. The
-//! system leader *admits* the missing number after each complete count, those with the lowest positions first.
+//! During the stages, no twin takes the values by itself, because only a count of all targets tells how many may have them, and
+//! how many have failed. The system leader *admits* the missing number after each complete count, those with the lowest positions first.
 
 use futures_util::{StreamExt, stream};
 use ironhub_api::requests::reads::{ScanOutput, ScanPartition, SelectionText};

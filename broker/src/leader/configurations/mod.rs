@@ -233,7 +233,8 @@ impl Configurator<'_> {
     }
 
     fn require_admissions(self, rollout: &mut Configuration) {
-        if let Some(progress) = rollout.progress.as_mut().filter(|_| self.has_admissions()) {
+        let has_stages = rollout.plan.is_some() && self.has_admissions();
+        if let Some(progress) = rollout.progress.as_mut().filter(|_| has_stages) {
             progress.require_admissions();
         }
     }

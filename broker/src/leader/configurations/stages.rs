@@ -259,9 +259,7 @@ impl Configurator<'_> {
         let before = rollout.progress();
         let after = match plan.decide(&before, counts, clock::now()) {
             Step::Change(progress) => progress,
-            Step::BeginStage { percent, .. } if percent < 100.0 && self.has_admissions() => {
-                before.begin_stage(0, clock::now())
-            }
+            Step::BeginStage { .. } if self.has_admissions() => before.begin_stage(0, clock::now()),
             Step::BeginStage { percent, devices } => {
                 let missing = devices.saturating_sub(counts.targeted() - counts.waiting);
                 before.begin_stage(

@@ -315,6 +315,15 @@ fn conditions_are_evaluated_again_after_device_activity() {
 
 #[test]
 fn without_a_partition_a_rollout_admits_nobody_and_still_halts() {
+    lose_partition_in_first_stage(&[50, 100], 10);
+}
+
+#[test]
+fn without_a_partition_the_last_stage_admits_nobody_either() {
+    lose_partition_in_first_stage(&[100], 20);
+}
+
+fn lose_partition_in_first_stage(stages: &[u32], reached: u64) {
     run(|| async {
         let disks = Disks::new();
         let names = Vec::from_iter((0..20).map(|number| format!("d{number}")));
@@ -326,10 +335,10 @@ fn without_a_partition_a_rollout_admits_nobody_and_still_halts() {
         let hub = TestHub::with_devices(&disks, names.clone()).await;
         let task = follow(&hub);
         let mut body = device_content("*", 0, json!({"fw": 2}));
-        body["plan"] = json!({"stages": [50, 100], "failedWhen": "tags.failed = true"});
+        body["plan"] = json!({"stages": stages, "failedWhen": "tags.failed = true"});
         put(&hub, "fw", body, None).await;
         let count = || hub.leader.configurator().configuration(&id("fw")).unwrap().applied_query();
-        while hub.leader.queries().count_rows(&count()).await != Ok(10) {
+        while hub.leader.queries().count_rows(&count()).await != Ok(reached) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         task.abort();
