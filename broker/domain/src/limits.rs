@@ -105,7 +105,8 @@ pub const C2D_EXPIRED_MS_MAX: u64 = 5 * 60 * 1000;
 /// Maximum number of feedback records in one message (device-protocols.md 6.2).
 pub const FEEDBACK_BATCH_MAX: usize = 64;
 
-/// Feedback records or file upload notifications in one partition. When there are more, the oldest ones are deleted.
+/// File upload notifications in one partition. From half of them on, devices with many uploads wait. A hub that works as
+/// version 0.2 also deletes the oldest notifications and feedback records above this number.
 pub const NOTICES_MAX: u64 = 100_000;
 
 /// Maximum number of unfinished uploads of a device. A further one replaces the oldest (device-protocols.md 5.3).

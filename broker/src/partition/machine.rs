@@ -88,6 +88,8 @@ pub struct PartitionMachine {
     partition: PartitionId,
     logs: Logs,
     watermarks: Watermarks,
+    /// The version of the entry that is being applied.
+    version: ClusterVersion,
     /// Whether records were changed since the last commit.
     changed: bool,
     /// The files that were added and released since the last commit.
@@ -113,6 +115,7 @@ impl PartitionMachine {
             partition: group.partition(),
             logs: Logs::default(),
             watermarks,
+            version: ClusterVersion::OWN,
             changed: false,
             files: Vec::new(),
             routes: Vec::new(),
@@ -156,8 +159,9 @@ impl PartitionMachine {
         match decode_within(buffer, command) {
             Ok(command) => {
                 self.system_changes.count(&command);
-                let Self { partition, logs, files, .. } = self;
-                let mut tx = Transaction { partition: *partition, logs, files, tx };
+                let Self { partition, version, logs, files, .. } = self;
+                let mut tx =
+                    Transaction { partition: *partition, version: *version, logs, files, tx };
                 Ok(apply(command, &mut tx)?)
             }
             // Replicas of a newer version apply it, so this one must not skip it.
@@ -220,10 +224,11 @@ impl StateMachine for PartitionMachine {
 
     fn apply(
         &mut self,
-        _: ApplyContext,
+        context: ApplyContext,
         commands: &[Bytes],
         tx: &mut StateTx<'_>,
     ) -> Result<Vec<Outcome>, ApplyError> {
+        self.version = ClusterVersion(context.commands_version);
         let before = self.logs.clone();
         let mut rows = Rows::default();
         let mut outcomes = Vec::with_capacity(commands.len());

@@ -21,6 +21,7 @@ use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Records, Strea
 use ironhub_domain::time::RunningMs;
 use ironhub_domain::twin::Twin;
 use ironhub_domain::upload::UploadTicket;
+use ironhub_domain::version::ClusterVersion;
 
 use super::keys::{self, Key};
 use super::machine::Logs;
@@ -31,6 +32,8 @@ use crate::partition::record_source::{damage_error, decode};
 
 pub(super) struct Transaction<'t, 's> {
     pub(super) partition: PartitionId,
+    /// The version whose rules apply to the command.
+    pub(super) version: ClusterVersion,
     pub(super) logs: &'t mut Logs,
     pub(super) files: &'t mut Vec<FileChange>,
     pub(super) tx: &'t mut StateTx<'s>,
@@ -360,7 +363,7 @@ impl Records for Transaction<'_, '_> {
         }
         counters.next += 1;
         counters.count += 1;
-        while counters.count > NOTICES_MAX {
+        while self.version < ClusterVersion::V0_3 && counters.count > NOTICES_MAX {
             let Some(oldest) = self.oldest_notice(kind, counters)? else { break };
             self.remove_notice(kind, oldest)?;
             counters.first = oldest + 1;

@@ -124,8 +124,8 @@ pub trait Records {
     /// Stores the unfinished uploads of a device. An empty list deletes the record.
     fn put_uploads(&mut self, device: &DeviceId, uploads: &[UploadTicket]);
 
-    /// Adds a notification. If there are more than [`NOTICES_MAX`](crate::limits::NOTICES_MAX), deletes the oldest one
-    /// of its kind.
+    /// Adds a notification. Before version 0.3, also deletes the oldest one of its kind if there are more than
+    /// [`NOTICES_MAX`](crate::limits::NOTICES_MAX).
     fn push_notice(&mut self, notice: &Notice) -> Result<(), Self::Error>;
     /// Deletes notifications, and ignores those that do not exist.
     fn drop_notices(&mut self, kind: NoticeKind, sequences: &[u64]) -> Result<(), Self::Error>;

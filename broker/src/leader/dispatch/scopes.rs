@@ -10,6 +10,7 @@ use ironhub_domain::limits::PARTITIONS_MAX;
 use crate::clock;
 use crate::defects::Defect;
 use crate::leader::actor::Directory;
+use crate::leader::devices::notice_expiry::expire_notices;
 use crate::leader::devices::presence::store_presences;
 use crate::leader::devices::sweep::{reset_stale_connections, sweep};
 use crate::leader::devices::troubles::expire_troubles;
@@ -78,6 +79,7 @@ impl Leader {
             sweep(&directory),
             store_presences(&directory),
             expire_troubles(context),
+            expire_notices(context),
             reset_stale_connections(&self.state, &directory, patience),
             passivate(&directory, idle),
             trim(&self.state, context.partition()),

@@ -111,8 +111,8 @@ pub fn notices(
     })
 }
 
-/// Whether a device must wait with its next upload, so that it pushes no notifications of others out of the queue: half of the
-/// queue is newer than `expired`, and the device has a large part of its end.
+/// Whether a device must wait with its next upload, so that it cannot fill the disk with notifications: half of
+/// [`NOTICES_MAX`] are newer than `expired`, and the device has a large part of the newest ones.
 pub fn crowds_notices(
     store: &dyn StateStore,
     partition: PartitionId,

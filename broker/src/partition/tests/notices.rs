@@ -2,6 +2,7 @@ use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{FeedbackStatus, Notice, NoticeKind};
 use ironhub_domain::partition::{Command, Records, RestoreTime};
 use ironhub_domain::upload::{UploadResult, UploadTicket};
+use ironhub_domain::version::ClusterVersion;
 
 use super::c2d::{purge, send};
 use super::*;
@@ -137,6 +138,7 @@ fn a_device_that_fills_the_queue_of_file_notifications_must_wait_until_they_expi
         let mut tx = StateTx::new(&store, PARTITION.group());
         let mut transaction = Transaction {
             partition: PARTITION,
+            version: ClusterVersion::V0_2,
             logs: &mut logs,
             files: &mut Vec::new(),
             tx: &mut tx,
@@ -163,7 +165,31 @@ fn a_device_that_fills_the_queue_of_file_notifications_must_wait_until_they_expi
 }
 
 #[test]
-fn if_there_are_too_many_notices_the_oldest_are_deleted() {
+fn no_notice_displaces_another_one() {
+    let store = MemoryStore::new();
+    let mut tx = StateTx::new(&store, PARTITION.group());
+    let mut transaction = Transaction {
+        partition: PARTITION,
+        version: ClusterVersion::V0_3,
+        logs: &mut Logs::default(),
+        files: &mut Vec::new(),
+        tx: &mut tx,
+    };
+    let notice = Notice::Feedback {
+        original_message_id: String::new(),
+        identity: identity("d"),
+        generation: String::new(),
+        status: FeedbackStatus::Success,
+        at: UnixMs(1),
+    };
+    (0..=NOTICES_MAX).for_each(|_| transaction.push_notice(&notice).unwrap());
+    store.write(&tx.into_changes()).unwrap();
+    let oldest = records::notices(&store, PARTITION, NoticeKind::Feedback, 0, 1).unwrap();
+    assert_eq!(oldest, [(1, notice)]);
+}
+
+#[test]
+fn the_rules_of_version_0_2_delete_the_oldest_notices() {
     let store = MemoryStore::new();
     let notice = |number: u64| Notice::Feedback {
         original_message_id: number.to_string(),
@@ -177,6 +203,7 @@ fn if_there_are_too_many_notices_the_oldest_are_deleted() {
         let mut tx = StateTx::new(&store, PARTITION.group());
         work(&mut Transaction {
             partition: PARTITION,
+            version: ClusterVersion::V0_2,
             logs: &mut logs,
             files: &mut Vec::new(),
             tx: &mut tx,

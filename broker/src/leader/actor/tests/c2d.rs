@@ -6,6 +6,7 @@ use ironhub_domain::hub_settings::HubSettings;
 use ironhub_domain::limits::C2D_QUEUE_MAX;
 
 use crate::hub::test_hub::*;
+use crate::leader::devices::notice_expiry::delete_expired;
 use crate::leader::tests::run_with_hub;
 use ironhub_api::session::{CloseReason, Features};
 
@@ -218,12 +219,32 @@ fn expired_messages_of_inactive_devices_are_removed() {
         hub.send_c2d(device(), "1").await;
         for directory in hub.state.directories() {
             directory.passivate(Duration::ZERO);
+            cluster::until(|| directory.len() == 0).await;
         }
         let sweeper = hub.maintain_partitions();
         while hub.device_view().await.c2d_count > 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         sweeper.abort();
+    });
+}
+
+#[test]
+fn feedback_that_nobody_receives_is_deleted_after_its_time_to_live() {
+    run_with_hub(async |hub| {
+        let client = hub.connect_for_c2d(10).await;
+        hub.send_c2d(device(), "1").await;
+        client.settle(client.c2d(1).await[0].lock, Settlement::Complete).await.unwrap();
+        let context = hub.state.context(&device().device);
+        for (ttl_seconds, count) in [(3600, 1), (0, 0)] {
+            let mut settings = HubSettings::default();
+            settings.feedback.ttl_seconds = ttl_seconds;
+            hub.state.facts().settings.replace(settings);
+            delete_expired(&context).await.unwrap();
+            let kind = ironhub_domain::notice::NoticeKind::Feedback;
+            let stored = crate::partition::records::notices(&*hub.store, context.id(), kind, 0, 9);
+            assert_eq!(stored.unwrap().len(), count);
+        }
     });
 }
 
