@@ -48,6 +48,7 @@ pub(crate) use dispatch::facts::NodeServices;
 pub use dispatch::hub_state::HubState;
 pub use logins::LocalSession;
 pub(crate) use random_values::new_key;
+pub(crate) use system::changes::ChangeEntry;
 
 /// The hub on this node: it answers for the partitions that the node leads, and reaches the other leaders. Cheap to clone.
 #[derive(Clone)]

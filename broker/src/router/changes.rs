@@ -1,22 +1,27 @@
 //! Adds entries to the list of changes. Services can change thousands of devices in a second, so equal changes of one second share an entry.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use ironhub_api::replies::changes::HubChange;
+use ironhub_domain::HubError;
+use ironhub_domain::time::UnixMs;
+use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
 
 use super::Router;
 use crate::clock;
+use crate::leader::ChangeEntry;
 
 const COLLECT_TIME: Duration = Duration::from_secs(1);
 
-/// An entry has this many ids, and counts the others.
+/// An entry has up to this many ids. Further ones begin the next entry.
 const IDS_MAX: usize = 100;
 
 /// Its sentence names this many.
 const NAMED_MAX: usize = 3;
 
-/// While more entries are open, each request waits for its own.
+/// While more entries are open, each request gets its own.
 const OPEN_MAX: usize = 256;
 
 /// The entries that still collect ids.
@@ -25,62 +30,58 @@ pub(super) type OpenChanges = Mutex<Vec<OpenChange>>;
 pub(super) struct OpenChange {
     pattern: HubChange,
     ids: Vec<String>,
-    count: usize,
-}
-
-impl OpenChange {
-    fn add(&mut self, ids: &[String]) {
-        self.ids.extend_from_slice(&ids[..ids.len().min(IDS_MAX - self.ids.len())]);
-        self.count += ids.len();
-    }
-
-    fn finish(self) -> HubChange {
-        let mut names = self.ids[..self.ids.len().min(NAMED_MAX)].join(", ");
-        if self.count > NAMED_MAX {
-            names += &format!(" and {} more", self.count - NAMED_MAX);
-        }
-        HubChange {
-            summary: self.pattern.summary.replacen("{}", &names, 1),
-            ids: self.ids.join(","),
-            ..self.pattern
-        }
-    }
+    time: UnixMs,
+    opened: Instant,
+    entry: ChangeEntry,
 }
 
 impl Router {
-    /// `pattern` has neither a time nor ids, and `{}` in its summary stands for the ids. A change that `may_wait` is stored later.
-    pub(crate) async fn record_change(&self, pattern: HubChange, ids: &[String], may_wait: bool) {
-        if may_wait && self.collect_change(&pattern, ids) {
-            return;
-        }
-        let mut change = OpenChange { pattern, ids: Vec::new(), count: 0 };
-        change.add(ids);
-        self.leader.record_change(HubChange { time: clock::now(), ..change.finish() }).await;
+    /// Begins to store a change. The result resolves when all ids are in the list ([`ChangeEntry::wait`]), and can be dropped.
+    /// `pattern` has neither a time nor ids, and `{}` in its summary stands for the ids.
+    pub(crate) fn record_change(
+        &self,
+        pattern: &HubChange,
+        ids: &[String],
+        may_share: bool,
+    ) -> impl Future<Output = Result<(), HubError>> + use<> {
+        let has_list = self.leader.cluster_version() >= ClusterVersion::V0_2;
+        let parts = ids.chunks(IDS_MAX).filter(|_| has_list);
+        let writes = Vec::from_iter(parts.map(|ids| self.add_ids(pattern, ids, may_share)));
+        async { try_join_all(writes).await.map(drop) }
     }
 
-    /// Returns false if too many entries are open.
-    fn collect_change(&self, pattern: &HubChange, ids: &[String]) -> bool {
+    fn add_ids(
+        &self,
+        pattern: &HubChange,
+        ids: &[String],
+        may_share: bool,
+    ) -> impl Future<Output = Result<(), HubError>> + use<> {
         let mut open = self.open_changes.lock();
-        let at = open.iter().position(|change| change.pattern == *pattern).unwrap_or(open.len());
-        if at == OPEN_MAX {
-            return false;
+        open.retain(|change| change.opened.elapsed() < COLLECT_TIME && change.ids.len() < IDS_MAX);
+        let shared = open.iter_mut().find(|change| {
+            may_share && change.ids.len() + ids.len() <= IDS_MAX && change.pattern == *pattern
+        });
+        if let Some(change) = shared {
+            change.ids.extend_from_slice(ids);
+            change.entry.extend(fill_in(pattern, &change.ids, change.time));
+            return change.entry.wait();
         }
-        if at == open.len() {
-            open.push(OpenChange { pattern: pattern.clone(), ids: Vec::new(), count: 0 });
-            let (router, pattern, time) = (self.clone(), pattern.clone(), clock::now());
-            tokio::spawn(async move {
-                tokio::time::sleep(COLLECT_TIME).await;
-                let change = router
-                    .open_changes
-                    .lock()
-                    .extract_if(.., |change| change.pattern == pattern)
-                    .next();
-                if let Some(change) = change {
-                    router.leader.record_change(HubChange { time, ..change.finish() }).await;
-                }
-            });
+        let time = clock::now();
+        let entry = self.leader.open_change(fill_in(pattern, ids, time));
+        let stored = entry.wait();
+        if may_share && open.len() < OPEN_MAX {
+            let (pattern, ids) = (pattern.clone(), ids.to_vec());
+            open.push(OpenChange { pattern, ids, time, opened: Instant::now(), entry });
         }
-        open[at].add(ids);
-        true
+        stored
     }
+}
+
+fn fill_in(pattern: &HubChange, ids: &[String], time: UnixMs) -> HubChange {
+    let mut names = ids[..ids.len().min(NAMED_MAX)].join(", ");
+    if ids.len() > NAMED_MAX {
+        names += &format!(" and {} more", ids.len() - NAMED_MAX);
+    }
+    let summary = pattern.summary.replacen("{}", &names, 1);
+    HubChange { time, summary, ids: ids.join(","), ..pattern.clone() }
 }

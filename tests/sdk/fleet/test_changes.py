@@ -44,6 +44,19 @@ def test_many_changes_of_devices_share_entries(hub):
     assert created.endswith("lot-0, lot-1, lot-2 and 47 more") and disabled == "Disabled the device lot-42"
 
 
+def test_each_answered_change_of_a_device_survives_a_crash(hub):
+    names = [f"answered-{number}" for number in range(150)]
+
+    def create(name):
+        return hub.registry.request("PUT", f"/devices/{name}", {"deviceId": name}).status
+
+    assert {create(name) for name in names} == {200}
+    hub.kill()
+    hub.start()
+    changes = ironhub_json(hub, "changes", "--contains", "answered-", "--limit", "1000")
+    assert sorted(name for change in changes for name in change["ids"].split(",")) == sorted(names)
+
+
 def test_authorities_have_their_expiry(hub):
     keys = {key["name"]: key for key in ironhub_json(hub, "key", "list")["keys"]}
     assert all(keys[name]["expires"] > keys[name]["created"] for name in ["hub-ca", "node-ca"])

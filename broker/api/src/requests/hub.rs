@@ -26,7 +26,7 @@ pub struct ChangeSearch {
 message!(ChangeSearch { 1 kind, 2 text, 3 after, 4 max });
 
 request! {
-    /// Adds a change to the list, unless it has one with this id. Since version 0.2.
+    /// Adds a change to the list, or replaces the one with this id. Since version 0.2.
     280 StoreChange { 1 id: String, 2 change: Json<HubChange> } -> (), Repeatable at |_| Place::Hub;
 
     /// Returns a page of the list of changes. Since version 0.2.

@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 use http::request::Parts;
 use hyper::header::{HeaderName, HeaderValue};
 use ironhub_api::replies::changes::{ChangeKind, HubChange};
+use ironhub_domain::HubError;
 use ironhub_domain::console::Person;
 use ironhub_domain::registry::PutMode;
 use tracing::{debug, info};
@@ -86,18 +87,20 @@ impl Entry {
         })
     }
 
-    pub(super) async fn log(self, reply: &mut Reply, router: &Router) {
+    /// Fails if a change has succeeded, but is not in the list of changes. The client must not get `reply` then.
+    pub(super) async fn log(self, reply: &mut Reply, router: &Router) -> Result<(), HubError> {
         let status = reply.status().as_u16();
         let sentence = match reply.headers_mut().remove(SENTENCE) {
             Some(sentence) if sentence.is_empty() => {
-                return self.write("", Outcome::Unchanged, status);
+                self.write("", Outcome::Unchanged, status);
+                return Ok(());
             }
             Some(sentence) => String::from_utf8_lossy(sentence.as_bytes()).into_owned(),
             None => self.sentence.to_owned(),
         };
         let outcome = match status {
             // Commands check like this whether a name is free.
-            404 if self.subject == Subject::Keys => return,
+            404 if self.subject == Subject::Keys => return Ok(()),
             ..400 => Outcome::Done,
             400..500 => Outcome::Refused,
             _ => Outcome::Unknown,
@@ -111,12 +114,20 @@ impl Entry {
                 outcome,
             )],
         };
+        let mut stored = None;
         for (ids, outcome) in results.into_iter().filter(|(ids, _)| !ids.is_empty()) {
             self.write(&ids.join(","), outcome, status);
             if outcome != Outcome::Refused && !sentence.is_empty() {
-                let may_wait = self.is_frequent() || outcome == Outcome::Unknown;
-                router.record_change(self.to_change(&sentence, outcome), &ids, may_wait).await;
+                let may_share = self.is_frequent() || outcome == Outcome::Unknown;
+                let write =
+                    router.record_change(&self.to_change(&sentence, outcome), &ids, may_share);
+                // An error does not wait, because its cause may also hold up the entry.
+                stored = (outcome == Outcome::Done).then_some(write);
             }
+        }
+        match stored {
+            Some(stored) => stored.await,
+            None => Ok(()),
         }
     }
 

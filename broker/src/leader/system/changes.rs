@@ -1,11 +1,11 @@
 //! The list of changes. Each one is a document, whose id is its kind and its *key*. Keys have the newest change first.
 //!
-//! An entry is written after its change, which may be in another partition. If its node fails in between, only the log of that node has it.
+//! An entry is written after its change, which may be in another partition, and before the answer to its request.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use backon::{ConstantBuilder, Retryable};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use ironhub_api::replies::Json;
 use ironhub_api::replies::changes::{ChangeKind, ChangePage, HubChange};
@@ -15,7 +15,7 @@ use ironhub_domain::document::{Document, DocumentKind};
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::version::ClusterVersion;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 
 use super::SystemRecords;
 use crate::leader::{HubState, Leader, internal_error, run_blocking};
@@ -33,38 +33,95 @@ const DELETIONS_AT_ONCE: usize = 64;
 /// A page ends when the search has read this many bytes of one kind.
 const SEARCH_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Time for which a request waits for its entry.
-const WAIT_MAX: Duration = Duration::from_secs(1);
+/// Time for which a request waits for its entry. It outlasts an election.
+const WAIT_MAX: Duration = Duration::from_secs(15);
 
-/// The entry is then tried again for five minutes.
-const RETRIES: ConstantBuilder =
-    ConstantBuilder::new().with_delay(Duration::from_secs(2)).with_max_times(150);
+/// A failed write is repeated for five minutes.
+const RETRIES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(50))
+    .with_max_delay(Duration::from_secs(2))
+    .with_max_times(155);
 
-/// Limits the entries of this node that are not stored yet.
+/// Limits the entries of this node whose write is repeated.
 static UNSTORED: Semaphore = Semaphore::const_new(4096);
 
-impl Leader {
-    /// Adds a change to the list. Usually returns when it is stored.
-    pub(crate) async fn record_change(&self, change: HubChange) {
-        if self.cluster_version() < ClusterVersion::V0_2 {
-            return;
+/// An entry that can still grow. A task stores its newest revision, so the requests during one write share the next one.
+pub(crate) struct ChangeEntry {
+    /// The content, with the number of its revision.
+    newest: watch::Sender<(u64, HubChange)>,
+    progress: watch::Receiver<Progress>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    /// The newest revision that is stored.
+    stored: u64,
+    is_disk_full: bool,
+}
+
+impl ChangeEntry {
+    /// Replaces the content with one that has further ids.
+    pub(crate) fn extend(&self, change: HubChange) {
+        self.newest.send_modify(|newest| *newest = (newest.0 + 1, change));
+    }
+
+    /// Resolves when the present content is stored, or with `OutcomeUnknown` if that takes too long. It does not wait for
+    /// space on a full disk, because the requests that free it must succeed.
+    pub(crate) fn wait(&self) -> impl Future<Output = Result<(), HubError>> + use<> {
+        let (revision, mut progress) = (self.newest.borrow().0, self.progress.clone());
+        async move {
+            let stored = progress.wait_for(|now| now.stored >= revision || now.is_disk_full);
+            match tokio::time::timeout(WAIT_MAX, stored).await {
+                Ok(Ok(_)) => Ok(()),
+                Ok(Err(_)) | Err(_) => Err(HubError::OutcomeUnknown),
+            }
         }
+    }
+}
+
+impl Leader {
+    /// Adds a change by the hub itself to the list. Usually returns when it is stored.
+    pub(crate) async fn record_change(&self, change: HubChange) {
+        if self.cluster_version() >= ClusterVersion::V0_2 {
+            let _ = self.open_change(change).wait().await;
+        }
+    }
+
+    /// Begins to store an entry, and continues if the result is dropped. Since version 0.2.
+    pub(crate) fn open_change(&self, change: HubChange) -> ChangeEntry {
         let id =
             format!("{}/{:016x}{:08x}", change.kind.label(), !change.time.0, rand::random::<u32>());
-        let request = StoreChange { id, change: Json(change) };
-        let leader = Self::new(self.state.clone());
-        let task = tokio::spawn(async move {
-            let stored = match UNSTORED.try_acquire() {
-                Ok(_permit) => {
-                    (|| leader.call(request.clone())).retry(RETRIES).sleep(tokio::time::sleep).await
+        let (newest, revisions) = watch::channel((1, change));
+        let (reporter, progress) = watch::channel(Progress::default());
+        tokio::spawn(Self::new(self.state.clone()).write_change(id, revisions, reporter));
+        ChangeEntry { newest, progress }
+    }
+
+    async fn write_change(
+        self,
+        id: String,
+        mut revisions: watch::Receiver<(u64, HubChange)>,
+        progress: watch::Sender<Progress>,
+    ) {
+        let (mut pauses, mut permit) = (RETRIES.build(), None);
+        loop {
+            let (revision, change) = revisions.borrow_and_update().clone();
+            let Err(error) = self.call(StoreChange { id: id.clone(), change: Json(change) }).await
+            else {
+                progress.send_replace(Progress { stored: revision, is_disk_full: false });
+                match revisions.changed().await {
+                    Ok(()) => continue,
+                    Err(_) => return,
                 }
-                Err(_) => Err(HubError::Busy),
             };
-            if let Err(error) = stored {
-                tracing::warn!(%error, change = ?request.change.0, "failed to store an entry of the list of changes");
-            }
-        });
-        let _ = tokio::time::timeout(WAIT_MAX, task).await;
+            progress.send_modify(|now| now.is_disk_full = error == HubError::StorageFull);
+            permit = permit.or_else(|| UNSTORED.try_acquire().ok());
+            let Some(pause) = pauses.next().filter(|_| permit.is_some()) else {
+                let change = revisions.borrow().1.clone();
+                return tracing::warn!(%error, ?change, "failed to store an entry of the list of changes");
+            };
+            tokio::time::sleep(pause).await;
+        }
     }
 }
 
@@ -75,7 +132,11 @@ impl SystemRecords<'_> {
         change: &HubChange,
     ) -> Result<(), HubError> {
         let body = serde_json::to_vec(change).map_err(internal_error)?;
-        self.leader.system()?.change_bytes.send_modify(|bytes| *bytes += body.len());
+        let known = records::document(self.leader.state.store(), DocumentKind::Change, id);
+        let known_bytes = known.map_err(hub_error)?.map_or(0, |known| known.body.len());
+        // An entry only grows, so a shorter one is a delayed attempt.
+        let Some(added) = body.len().checked_sub(known_bytes) else { return Ok(()) };
+        self.leader.system()?.change_bytes.send_modify(|bytes| *bytes += added);
         self.put_document(
             DocumentKind::Change,
             id,

@@ -1,6 +1,6 @@
 //! The leader of the system partition, which does everything that exists once in a hub.
 
-mod changes;
+pub(super) mod changes;
 pub(super) mod documents;
 mod doubling;
 pub(super) mod hub;
