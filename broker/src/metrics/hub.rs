@@ -78,8 +78,13 @@ impl GaugeSet {
         });
     }
 
-    pub(crate) fn set_troubles(&self, summary: &TroubleSummary) {
-        self.replace(|| record_troubles(summary));
+    pub(crate) fn set_troubles(&self, summary: Option<&TroubleSummary>) {
+        self.replace(|| summary.into_iter().for_each(record_troubles));
+    }
+
+    #[cfg(test)]
+    pub(crate) fn text(&self) -> String {
+        self.0.lock().clone()
     }
 
     pub(crate) fn set_losses(&self, losses: &[Loss]) {

@@ -267,3 +267,12 @@ def test_all_nodes_start_while_the_system_leader_replaces_the_certificates(hub, 
     hub.start()
     for number in NUMBERS:
         assert hub.at(number).registry.get(device.id).status == 200
+
+
+def test_the_summary_of_troubles_names_a_paused_node(hub, devices, roles):
+    number, others = roles
+    with hub.pause(number):
+        for partition in (0, *devices):
+            hub.until_led(partition, others)
+        summary = hub.at(others[0]).registry.request("GET", "/statistics/troubles").json
+    assert [missing["node"] for missing in summary["missingNodes"]] == [number]

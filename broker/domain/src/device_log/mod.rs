@@ -41,8 +41,8 @@ const WARNING_PERIOD_MS: u64 = 60_000;
 /// Maximum number of warnings in a period, both for registered devices and for all other clients.
 const WARNINGS_MAX: u32 = 20;
 
-/// Maximum number of troubles that wait to be stored. Further ones are stored when they occur again.
-const TROUBLES_MAX: usize = 10_000;
+/// Maximum number of troubles between two reports, which is more than the logins that a node can refuse in this time.
+const TROUBLES_MAX: usize = 100_000;
 
 /// The kind of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,5 +1,5 @@
 //! Stores, counts and expires the [troubles](ironhub_domain::device::trouble) of devices. The node that notices one sends it to the
-//! leader of the device. A report that fails is not repeated, because a trouble that lasts is reported again.
+//! leader of the device. It repeats a report that fails, because many devices give up after one refusal.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,31 +33,53 @@ const CHECKS_PER_LIFETIME: u64 = 10;
 /// Maximum number of identities in one command.
 const PAGE: usize = 256;
 
+/// Maximum number of troubles in one report.
+const REPORT_MAX: usize = 1024;
+
+/// Maximum number of troubles that a node keeps after failed reports. One needs about 300 bytes.
+const UNSENT_MAX: usize = 100_000;
+
 /// The summary has the unregistered clients of this time.
 const STRANGERS_MS: u64 = 3_600_000;
 
 impl Leader {
     /// Sends the troubles in the device log of this node to their leaders, until dropped.
     pub(crate) async fn report_troubles(self) {
+        let mut unsent = BTreeMap::new();
         loop {
             clock::sleep_aligned(REPORT_EVERY).await;
-            let mut reports: BTreeMap<PartitionId, Vec<_>> = BTreeMap::new();
-            for (identity, trouble) in device_log::take_troubles() {
-                reports
-                    .entry(self.state.partition_of(&identity.device))
-                    .or_default()
-                    .push((identity, trouble));
-            }
-            if self.cluster_version() >= ClusterVersion::V0_2 {
-                let reports = reports
-                    .into_iter()
-                    .map(|(partition, troubles)| ReportTroubles { partition, troubles });
-                let results = join_all(reports.map(|report| self.call(report))).await;
-                if let Some(error) = results.into_iter().find_map(Result::err) {
-                    tracing::debug!(%error, "failed to store the troubles of some devices");
-                }
-            }
+            unsent.extend(device_log::take_troubles());
+            unsent = self.send_troubles(unsent).await;
         }
+    }
+
+    /// Returns the troubles that must be sent again.
+    pub(in crate::leader) async fn send_troubles(
+        &self,
+        troubles: BTreeMap<IdentityId, Trouble>,
+    ) -> BTreeMap<IdentityId, Trouble> {
+        if self.cluster_version() < ClusterVersion::V0_2 {
+            return BTreeMap::new();
+        }
+        let mut reports: BTreeMap<PartitionId, Vec<_>> = BTreeMap::new();
+        for (identity, trouble) in troubles {
+            let partition = self.state.partition_of(&identity.device);
+            reports.entry(partition).or_default().push((identity, trouble));
+        }
+        let sends = reports.into_iter().map(|(partition, mut left)| async move {
+            while !left.is_empty() {
+                let start = left.len().saturating_sub(REPORT_MAX);
+                // A partition without a leader must not hold up the troubles of the others.
+                let report = ReportTroubles { partition, troubles: left[start..].to_vec() };
+                if let Err(error) = self.try_call(report).await {
+                    tracing::debug!(%partition, %error, "failed to store troubles; it will be retried");
+                    break;
+                }
+                left.truncate(start);
+            }
+            left
+        });
+        join_all(sends).await.into_iter().flatten().take(UNSENT_MAX).collect()
     }
 }
 
@@ -145,15 +167,18 @@ impl Devices<'_> {
         Ok(summary)
     }
 
-    /// Updates the metrics of troubles, until dropped. They keep their values while a partition has no leader.
+    /// Updates the metrics of troubles, until dropped.
     pub(in crate::leader) async fn measure_troubles(self) {
         let gauges = GaugeSet::new();
         loop {
-            if let Ok(summary) = self.sum_troubles().await {
-                gauges.set_troubles(&summary);
-            }
+            self.update_gauges(&gauges).await;
             clock::sleep_aligned(meters::INTERVAL).await;
         }
+    }
+
+    /// The series are absent while a partition cannot be counted.
+    pub(in crate::leader) async fn update_gauges(self, gauges: &GaugeSet) {
+        gauges.set_troubles(self.sum_troubles().await.ok().as_ref());
     }
 }
 
