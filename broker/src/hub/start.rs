@@ -417,7 +417,8 @@ impl Parts {
         };
         // Sending fails if there are no receivers.
         let _ = drain.send(true);
-        stop_workers(workers, router, gate, self.pace.get().cloned(), patience).await;
+        let leader = Leader::new(state.clone());
+        stop_workers(workers, router, leader, gate, self.pace.get().cloned(), patience).await;
         environment.link_entry.0.store(None);
         state.links.close();
         state.services.store(None);
@@ -428,10 +429,14 @@ impl Parts {
     }
 }
 
+/// Maximum time for storing the disconnects that still wait for their turn. After a restart, their reasons would be unknown.
+const DISCONNECTS_TIME: Duration = Duration::from_secs(5);
+
 /// Closes all device sessions, waits at most this time for the end of all connections, and stops the threads.
 async fn stop_workers(
     workers: Vec<Arbiter>,
     router: Router,
+    leader: Leader,
     gate: Arc<Gate>,
     pace: Option<Arc<GradualClose>>,
     patience: Duration,
@@ -453,6 +458,8 @@ async fn stop_workers(
             tracing::info!(open = gate.open(), "some connections did not close within the time limit");
         }
     }
+    let _ =
+        tokio::time::timeout(DISCONNECTS_TIME, leader.devices().store_waiting_presences()).await;
     // The links must still write the ends of the last sessions.
     if router.has_other_nodes() {
         tokio::time::sleep(5 * CHECK).await;

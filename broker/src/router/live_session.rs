@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use ironhub_api::session::{
-    Batch, CloseReason, Control, OpenSession, ResumeSession, SessionReply, SessionRequest,
+    Batch, CloseReason, Control, EndedSession, OpenSession, ResumeSession, SessionReply,
+    SessionRequest,
 };
 use ironhub_api::views::Connected;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::{GroupId, PartitionId};
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::partition::KeyHash;
+use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
 
 use super::attachment::Attachment;
@@ -206,6 +208,9 @@ impl LiveSession {
         inner.requests.send_all(|number, request| attachment.send(number, request));
         let missed = inner.missed.take().map(|missed| *missed).unwrap_or_default();
         let has_ended = missed.end;
+        if has_ended {
+            self.note_end(&inner, missed.stop);
+        }
         if let Some(state) = &inner.state {
             attachment.control(state.restore(missed));
         }
@@ -305,6 +310,7 @@ impl LiveSession {
         if let Some(state) = &mut inner.state {
             state.on_control(&control);
         }
+        let stop = control.stop;
         // If the leader has just failed, the next one must get the settlements. Otherwise it would deliver the messages again.
         let must_wait =
             has_ended && is_resumable && inner.requests.are_settlements() && self.table.may_move();
@@ -318,9 +324,24 @@ impl LiveSession {
             }
             None => {}
         }
+        if has_ended {
+            self.note_end(&inner, stop);
+        }
         drop(inner);
         if has_ended {
             self.release(CloseReason::ShuttingDown);
+        }
+    }
+
+    /// Remembers the end of a session that leaves its route, until a leader has stored it.
+    fn note_end(&self, inner: &Inner, stop: Option<CloseReason>) {
+        if let Some(SessionState { resume, .. }) = &inner.state
+            && self.table.may_move()
+            && self.table.leader.cluster_version() >= ClusterVersion::V0_3
+        {
+            let (identity, epoch) = (resume.identity.clone(), resume.epoch);
+            let reason = inner.closed.or(stop);
+            self.route().disconnects.insert(EndedSession { identity, epoch, reason });
         }
     }
 

@@ -12,6 +12,7 @@
 
 mod attachment;
 mod changes;
+mod disconnects;
 mod live_session;
 mod method_calls;
 mod passwords;

@@ -15,9 +15,10 @@ use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{DoublingPhase, KeyHash, PerPartition, Split};
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::disconnects::Disconnects;
 use super::live_session::{LiveSession, Resumed};
 use crate::leader::Leader;
 use crate::leader::context::Budget;
@@ -61,6 +62,7 @@ impl SessionTable {
             budget: Arc::default(),
             patience: self.patience,
             sessions: Mutex::default(),
+            disconnects: Disconnects::default(),
             urgent: Mutex::default(),
             wake: Notify::new(),
         })
@@ -82,6 +84,8 @@ impl SessionTable {
         loop {
             let (partition, target) =
                 self.leader.find_leader(place, Authenticate::KIND, deadline).await?;
+            let disconnects = &self.route(partition).disconnects;
+            disconnects.report_early(&self.leader, partition, target.term, &request.identity).await;
             // Before the login, so that no new leader is told that this node has no more sessions.
             if !self.insert(session, partition, &target) {
                 continue;
@@ -158,6 +162,11 @@ impl SessionTable {
             to.insert(address, session);
         }
         from.shrink_to_fit();
+        self.route(split.parent)
+            .disconnects
+            .hand_over(&self.route(child).disconnects, |identity| {
+                KeyHash::of(identity.device.as_str()).partition(split.modulus) == child
+            });
         let urgent = self.route(split.parent).urgent.lock().order.clone();
         urgent.into_iter().for_each(|device| self.route(child).prioritize(device));
     }
@@ -171,6 +180,7 @@ pub(super) struct PartitionSessions {
     patience: Duration,
     /// By address. Locked before the state of a session.
     sessions: Mutex<HashMap<usize, Arc<LiveSession>>>,
+    pub(super) disconnects: Disconnects,
     /// The devices for which a request waits. Nothing else is locked while this is.
     urgent: Mutex<UrgentDevices>,
     wake: Notify,
@@ -235,7 +245,32 @@ impl PartitionSessions {
     }
 
     async fn follow(&self, target: &Target) -> Infallible {
-        self.resume_all(target).await;
+        let (done, resumed) = oneshot::channel();
+        let resume = async {
+            self.resume_all(target).await;
+            let _ = done.send(());
+            loop {
+                self.wake.notified().await;
+                // A leader that refuses requests usually has a successor within this time.
+                sleep(RETRY_PAUSE).await;
+                self.resume_all(target).await;
+            }
+        };
+        let report = async {
+            self.disconnects.report(&self.leader, self.partition, target.term).await;
+            let _ = resumed.await;
+            self.report_resumed(target);
+            self.disconnects.follow(&self.leader, self.partition).await
+        };
+        // In this order, no session can still end at the former leader after the report.
+        tokio::select! {
+            biased;
+            never = resume => never,
+            never = report => never,
+        }
+    }
+
+    fn report_resumed(&self, target: &Target) {
         match &target.link {
             Some(link) => drop(
                 link.outbox()
@@ -245,12 +280,6 @@ impl PartitionSessions {
                 let node = self.leader.state().links.network.node();
                 self.leader.logins().note_resumed(node, 0, self.partition, target.term);
             }
-        }
-        loop {
-            self.wake.notified().await;
-            // A leader that refuses requests usually has a successor within this time.
-            sleep(RETRY_PAUSE).await;
-            self.resume_all(target).await;
         }
     }
 

@@ -14,6 +14,7 @@ use ironhub_domain::registry::import::RegistryOperation;
 use ironhub_domain::registry::{DeviceRequest, PutMode};
 
 use crate::Place;
+use crate::session::EndedSession;
 use crate::views::{Connected, Credentials, DeviceView};
 
 request! {
@@ -40,6 +41,10 @@ request! {
     /// Closes the sessions of the children of an edge device in one partition whose gateway may no longer connect them.
     /// Returns the scopes of the children that are edge devices.
     145 ReviewChildren { 1 partition: PartitionId, 2 scope: String } -> Vec<String>,
+        Repeatable at |request| Place::Partition(request.partition);
+
+    /// Returns the identities whose disconnects are not stored yet. A new leader begins to store them. Since version 0.3.
+    470 ConfirmDisconnects { 1 partition: PartitionId, 2 node: NodeId, 3 sessions: Vec<EndedSession> } -> Vec<IdentityId>,
         Repeatable at |request| Place::Partition(request.partition);
 
     /// Sends a method call to the live session, and waits for the response.

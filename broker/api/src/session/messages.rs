@@ -67,6 +67,19 @@ message!(ResumeSession {
     10 desired_version
 });
 
+/// A session that has ended on its node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct EndedSession {
+    /// The device or module.
+    pub identity: IdentityId,
+    /// From [`SessionReply::Opened`].
+    pub epoch: u64,
+    /// `None` if the client closed the connection.
+    pub reason: Option<CloseReason>,
+}
+
+message!(EndedSession { 1 identity, 2 epoch, 3 reason });
+
 /// A cloud-to-device message that a session has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HeldDelivery {

@@ -8,8 +8,8 @@ use ironhub_domain::c2d::Delivery;
 use ironhub_domain::twin::DesiredNotice;
 
 pub use messages::{
-    Batch, Control, HeldDelivery, OpenSession, ResumeSession, SessionEvent, SessionReply,
-    SessionRequest,
+    Batch, Control, EndedSession, HeldDelivery, OpenSession, ResumeSession, SessionEvent,
+    SessionReply, SessionRequest,
 };
 
 /// The reason why the hub closes a session.

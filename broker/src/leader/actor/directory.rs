@@ -1,7 +1,7 @@
 //! The active devices of a partition, in one term of its leader.
 
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use actix::{Actor, Arbiter, ArbiterHandle};
@@ -127,46 +127,52 @@ impl Directory {
         Ok(handle)
     }
 
-    /// Removes actors from memory that have been idle for `idle` and are not needed. Handles are created under the same lock,
-    /// so no handle can appear between the check and the removal. An actor without addresses stops by itself.
-    pub(crate) fn passivate(&self, idle: Duration) {
+    /// Begins to remove the actors from memory that have been idle for `idle` and are not needed.
+    pub(crate) fn passivate(self: &Arc<Self>, idle: Duration) {
         let before = self.context.facts().clock_seconds().saturating_sub(idle.as_secs());
-        let ActiveDevices { slots, removals } = &mut *self.active.lock();
-        slots.retain(|_, slot| slot.is_needed() || slot.is_used_after(before));
-        *removals += 1;
+        let slots = &mut self.active.lock().slots;
         if slots.capacity() > 4 * slots.len().max(64) {
             slots.shrink_to_fit();
+        }
+        for (device, slot) in &*slots {
+            if !slot.is_needed() && !slot.is_used_after(before) {
+                self.retire(device, slot, None);
+            }
         }
     }
 
     /// Removes a device from memory if it is not needed. For callers that process many devices once.
-    ///
-    /// The next actor must not load a state that this one is still changing. A change can outlast its request, as that
-    /// of a configuration does. So the actor removes itself, when its mailbox continues.
     pub(crate) async fn release(self: Arc<Self>, device: &DeviceId) {
-        let (done, removed) = oneshot::channel::<()>();
-        let (directory, id) = (self.clone(), device.clone());
+        let (done, removed) = oneshot::channel();
         match self.active.lock().slots.get(device) {
-            Some(slot) if !slot.is_needed() => {
-                let released = Arc::downgrade(slot);
-                slot.try_run(move || {
-                    directory.remove_unneeded(&id, &released);
-                    drop(done);
-                });
-            }
+            Some(slot) if !slot.is_needed() => self.retire(device, slot, Some(done)),
             _ => return,
         }
         let _ = removed.await;
     }
 
-    /// After an earlier release, the device may have a new actor, which must stay.
-    fn remove_unneeded(&self, device: &DeviceId, released: &Weak<Slot>) {
-        let ActiveDevices { slots, removals } = &mut *self.active.lock();
-        let slot = slots.get(device).filter(|slot| Arc::as_ptr(slot) == released.as_ptr());
-        if slot.is_some_and(|slot| !slot.is_needed() && !slot.was_abandoned()) {
-            slots.remove(device);
-            *removals += 1;
-        }
+    /// Asks an actor without handles to remove itself, and drops `done` afterwards. The caller holds the lock.
+    ///
+    /// The next actor must not load a state that this one can still change. So it stays if it has a timer or a command after its
+    /// last request, or has had another handle meanwhile. An actor without addresses stops by itself.
+    fn retire(
+        self: &Arc<Self>,
+        device: &DeviceId,
+        slot: &Arc<Slot>,
+        done: Option<oneshot::Sender<()>>,
+    ) {
+        let (directory, device) = (self.clone(), device.clone());
+        let (retired, uses) = (Arc::downgrade(slot), slot.uses());
+        slot.run_if_idle(move || {
+            let ActiveDevices { slots, removals } = &mut *directory.active.lock();
+            // After an earlier removal, the device may have a new actor, which must stay.
+            let slot = slots.get(&device).filter(|slot| Arc::as_ptr(slot) == retired.as_ptr());
+            if slot.is_some_and(|slot| slot.uses() == uses) {
+                slots.remove(&device);
+                *removals += 1;
+            }
+            drop(done);
+        });
     }
 
     /// The first `max` ids after `after` of the devices that may have a session.

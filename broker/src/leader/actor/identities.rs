@@ -8,6 +8,7 @@ use ironhub_domain::device::{DeviceIdentity, GroupTag, ModuleIdentity};
 use ironhub_domain::edge::is_edge_hub;
 use ironhub_domain::event::{AuthMethod, MessageSource, Origin};
 use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId};
+use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::twin::Twin;
 
 use super::login::{GatewayLogin, RegisteredCredentials, VerifiedLogin, verify_credentials};
@@ -15,11 +16,19 @@ use crate::clock::now;
 use crate::leader::context::{GatewayChange, PartitionContext};
 use crate::partition::records;
 
+/// The context as one actor has it. Its references count the unfinished work, without a field in each actor.
+struct ActorContext(Arc<PartitionContext>);
+
+/// A timer or a command of an actor. Until it is dropped, the actor stays in the directory, so the device gets no other one.
+pub(super) struct Work {
+    _context: Arc<ActorContext>,
+}
+
 /// Only the identity of the device is in memory. Modules and twins are read when they are needed, so that a device that is
 /// only connected uses little memory.
 pub(super) struct Identities {
     device_id: DeviceId,
-    context: Arc<PartitionContext>,
+    context: Arc<ActorContext>,
     /// `None` while the device is not registered.
     device: Option<Box<DeviceIdentity>>,
 }
@@ -30,7 +39,7 @@ impl Identities {
         context: Arc<PartitionContext>,
         device: Option<DeviceIdentity>,
     ) -> Self {
-        Self { device_id, context, device: device.map(Box::new) }
+        Self { device_id, context: Arc::new(ActorContext(context)), device: device.map(Box::new) }
     }
 
     pub(super) fn device_id(&self) -> &DeviceId {
@@ -42,7 +51,28 @@ impl Identities {
     }
 
     pub(super) fn context(&self) -> &Arc<PartitionContext> {
-        &self.context
+        &self.context.0
+    }
+
+    pub(super) fn begin_work(&self) -> Work {
+        Work { _context: self.context.clone() }
+    }
+
+    pub(super) fn has_work(&self) -> bool {
+        Arc::strong_count(&self.context) > 1
+    }
+
+    /// [`PartitionContext::propose`] as [`Work`] of this actor.
+    pub(super) fn propose(
+        &self,
+        command: &Command,
+        done: impl FnOnce(Result<Outcome, HubError>) + Send + 'static,
+    ) {
+        let work = self.begin_work();
+        self.context().propose(command, move |outcome| {
+            drop(work);
+            done(outcome);
+        });
     }
 
     pub(super) fn has_device(&self) -> bool {
@@ -67,14 +97,14 @@ impl Identities {
 
     pub(super) fn load_module(&self, module: &ModuleId) -> Result<ModuleIdentity, HubError> {
         self.device()?;
-        self.context
+        self.context()
             .load_module(&self.device_id, module)?
             .ok_or_else(|| self.not_found(Some(module)))
     }
 
     pub(super) fn load_modules(&self) -> Result<Vec<ModuleIdentity>, HubError> {
         self.device()?;
-        self.context.read(|store, partition| records::modules(store, partition, &self.device_id))
+        self.context().read(|store, partition| records::modules(store, partition, &self.device_id))
     }
 
     pub(super) fn load_twin(&self, module: Option<&ModuleId>) -> Result<Twin, HubError> {
@@ -82,7 +112,7 @@ impl Identities {
             Some(module) => self.load_module(module)?.created,
             None => self.device()?.created,
         };
-        self.context.load_twin(&self.id(module), created)
+        self.context().load_twin(&self.id(module), created)
     }
 
     /// The generation of an identity whose device is enabled.
@@ -141,7 +171,7 @@ impl Identities {
             None => (RegisteredCredentials::device(device), &device.generation),
         };
         let identity = self.id(module);
-        let facts = self.context.facts();
+        let facts = self.context().facts();
         let login = match gateway_login {
             Some(gateway_login) => VerifiedLogin::through_gateway(gateway_login, &identity),
             None => verify_credentials(facts, &identity, &registered, credentials, now())?,
@@ -190,7 +220,10 @@ impl Identities {
     }
 
     fn note_gateway_change(&self, scope: Option<String>) {
-        self.context.facts().gateways.note(GatewayChange { device: self.device_id.clone(), scope });
+        self.context()
+            .facts()
+            .gateways
+            .note(GatewayChange { device: self.device_id.clone(), scope });
     }
 }
 

@@ -22,7 +22,7 @@ use super::reply::Reply;
 use crate::clock::now;
 use crate::defects::Defect;
 use crate::device_log::{self, Cause, Event, Report};
-use crate::leader::context::{EventContext, PartitionContext, PresenceUpdate, UnsavedActivity};
+use crate::leader::context::{EventContext, PresenceUpdate, UnsavedActivity};
 
 /// Maximum age of the last activity in the record of an identity without a session. The actor stays in memory longer than this.
 const FLUSH_ALONE: Duration = Duration::from_secs(1);
@@ -134,13 +134,13 @@ impl Presence {
         &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
-        reason: CloseReason,
+        reason: Option<CloseReason>,
     ) -> Option<StoredSignal> {
         if !self.get_or_restore(identities, module).is_awaited {
             return None;
         }
         let model_id = load_record(identities, module).ok().and_then(|record| record.model_id);
-        Some(self.store_disconnect(identities, module, Some(reason), model_id))
+        Some(self.store_disconnect(identities, module, reason, model_id))
     }
 
     /// Also returns the sequence number of the connect. `reply` gets the outcome of the write.
@@ -155,7 +155,7 @@ impl Presence {
         let update =
             self.change_connection(identities, module, "connected", model_id, Some(received));
         let sequence = update.presence.sequence;
-        (propose(identities.context(), update, Some(reply), None), sequence)
+        (propose(identities, update, Some(reply), None), sequence)
     }
 
     /// `reason` is `None` if the client closed the connection.
@@ -180,29 +180,31 @@ impl Presence {
         let turn = context.deferred_presences().take_turn();
         // The hub itself limits the rate at which it closes connections.
         if turn.is_some() || reason.is_some() {
-            return propose(context, update, None, turn);
+            return propose(identities, update, None, turn);
         }
         context.deferred_presences().insert(update);
         never_stored()
     }
 
-    /// Proposes the deferred update of the identity, unless a newer one has followed: its event would be out of order.
+    /// Proposes the deferred updates of the identity. `reply` and the result are those of the last one. The partition
+    /// takes only the event from an update that is outdated, or whose identity is deleted.
     pub(super) fn store_deferred(
-        &mut self,
         identities: &Identities,
         module: Option<&ModuleId>,
         reply: Option<Reply<()>>,
     ) -> Option<StoredSignal> {
-        let sequence = self.get_or_restore(identities, module).sequence;
-        let update = identities.context().deferred_presences().remove(&identities.id(module))?;
-        (update.presence.sequence == sequence)
-            .then(|| propose(identities.context(), update, reply, None))
+        let mut updates = identities.context().deferred_presences().take(&identities.id(module));
+        let last = updates.pop()?;
+        for update in updates {
+            propose(identities, update, None, None);
+        }
+        Some(propose(identities, last, reply, None))
     }
 
-    /// Before a deletion, which would discard the events of the deferred updates.
-    pub(super) fn store_all_deferred(&mut self, identities: &Identities) {
+    /// Before a deletion, whose event must follow those of the deferred updates.
+    pub(super) fn store_all_deferred(identities: &Identities) {
         for identity in identities.context().deferred_presences().list_of(identities.device_id()) {
-            self.store_deferred(identities, identity.module.as_ref(), None);
+            Self::store_deferred(identities, identity.module.as_ref(), None);
         }
     }
 
@@ -216,7 +218,9 @@ impl Presence {
         let sequence = self.get_or_restore(identities, module).next_sequence(now);
         let reason = reason_text(Some(CloseReason::Deleted));
         if let Some(event) = connection_event(identities, module, false, sequence, reason, now) {
-            identities.context().append_event(event, drop);
+            Self::store_deferred(identities, module, None);
+            let record = PresenceRecord { sequence, ..PresenceRecord::default() };
+            propose(identities, encode(identities, module, record, Some(event), None), None, None);
         }
     }
 
@@ -255,9 +259,9 @@ impl Presence {
             .ok()
             .filter(|record| record.last_activity < last_activity)?;
         let record = PresenceRecord { last_activity, ..record };
-        self.store_deferred(identities, module, None);
+        Self::store_deferred(identities, module, None);
         let update = encode(identities, module, record, None, Some(unsaved));
-        Some(propose(identities.context(), update, reply, None))
+        Some(propose(identities, update, reply, None))
     }
 
     /// The sequence number of the device continues if it is created again.
@@ -291,7 +295,7 @@ impl Presence {
         model_id: Option<String>,
         login_received: Option<HubTime>,
     ) -> PresenceUpdate {
-        self.store_deferred(identities, module, None);
+        Self::store_deferred(identities, module, None);
         let now = now();
         let connected = login_received.is_some();
         let presence = self.get_or_restore(identities, module);
@@ -349,7 +353,7 @@ impl IdentityPresence {
             let event =
                 connection_event(identities, module, false, presence.sequence, NODE_STOPPED, at);
             let update = encode(identities, module, record, event, None);
-            stored = Some(propose(identities.context(), update, None, None));
+            stored = Some(propose(identities, update, None, None));
         }
         (presence, stored)
     }
@@ -406,18 +410,29 @@ fn encode(
     PresenceUpdate {
         identity,
         presence,
+        has_event: event.is_some(),
         command: identities.context().encode(&command, event),
         unsaved,
     }
 }
 
 fn propose(
-    context: &PartitionContext,
+    identities: &Identities,
     mut update: PresenceUpdate,
     reply: Option<Reply<()>>,
     turn: Option<OwnedSemaphorePermit>,
 ) -> StoredSignal {
+    let context = identities.context();
     let deferred = context.deferred_presences().clone();
+    // It must not overtake an earlier one that the partition has just refused.
+    if deferred.presence(&update.identity).is_some() {
+        deferred.insert(update);
+        if let Some(reply) = reply {
+            let _ = reply.send(Err(HubError::Busy));
+        }
+        return never_stored();
+    }
+    let work = identities.begin_work();
     let (applied, stored) = oneshot::channel();
     context.propose_encoded(update.command.clone(), move |outcome| {
         drop((turn, update.unsaved.take()));
@@ -434,6 +449,7 @@ fn propose(
             }
             Err(error) => tracing::warn!(%device, %error, "failed to store a presence record"),
         }
+        drop(work);
     });
     stored
 }

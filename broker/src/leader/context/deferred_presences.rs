@@ -15,17 +15,22 @@ use super::UnsavedActivity;
 /// Disconnects by clients that can be in the queue of the partition at the same time.
 const QUEUED_DISCONNECTS_MAX: usize = 128;
 
+/// An identity with this many waiting updates cannot log in, because each login adds two.
+const UPDATES_MAX: usize = 16;
+
 pub(crate) struct PresenceUpdate {
     pub(crate) identity: IdentityId,
     pub(crate) presence: Presence,
     pub(crate) command: Bytes,
+    /// The command also stores an event, so no later update replaces it.
+    pub(crate) has_event: bool,
     /// Shows the last activity to queries until the record has it.
     pub(crate) unsaved: Option<UnsavedActivity>,
 }
 
-/// The newest update of each identity that has got no turn, or that the full queue has refused.
+/// The updates of each identity that have got no turn, or that the full queue has refused, the oldest first.
 pub(crate) struct DeferredPresences {
-    updates: Mutex<BTreeMap<IdentityId, PresenceUpdate>>,
+    updates: Mutex<BTreeMap<IdentityId, Vec<PresenceUpdate>>>,
     turns: Arc<Semaphore>,
 }
 
@@ -43,18 +48,23 @@ impl DeferredPresences {
 
     pub(crate) fn insert(&self, update: PresenceUpdate) {
         let mut updates = self.updates.lock();
-        let known = updates.get(&update.identity);
-        if known.is_none_or(|known| known.presence.sequence < update.presence.sequence) {
-            updates.insert(update.identity.clone(), update);
-        }
+        let own = updates.entry(update.identity.clone()).or_insert_with(|| Vec::with_capacity(1));
+        let sequence = update.presence.sequence;
+        own.retain(|known| known.has_event || known.presence.sequence > sequence);
+        own.insert(own.partition_point(|known| known.presence.sequence <= sequence), update);
     }
 
+    /// The newest presence that waits.
     pub(crate) fn presence(&self, identity: &IdentityId) -> Option<Presence> {
-        self.updates.lock().get(identity).map(|update| update.presence.clone())
+        Some(self.updates.lock().get(identity)?.last()?.presence.clone())
     }
 
-    pub(crate) fn remove(&self, identity: &IdentityId) -> Option<PresenceUpdate> {
-        self.updates.lock().remove(identity)
+    pub(crate) fn is_full(&self, identity: &IdentityId) -> bool {
+        self.updates.lock().get(identity).is_some_and(|own| own.len() >= UPDATES_MAX)
+    }
+
+    pub(crate) fn take(&self, identity: &IdentityId) -> Vec<PresenceUpdate> {
+        self.updates.lock().remove(identity).unwrap_or_default()
     }
 
     /// The identities with an update, in the order of their records.

@@ -3,11 +3,13 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
+use ironhub_api::session::EndedSession;
 use ironhub_domain::HubError;
-use ironhub_domain::ids::IdentityId;
+use ironhub_domain::ids::{IdentityId, NodeId, PartitionId};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
+use super::Devices;
 use crate::clock;
 use crate::leader::actor::Directory;
 use crate::leader::run_blocking;
@@ -38,6 +40,52 @@ pub(in crate::leader) async fn store_presences(directory: &Directory) {
         }
     };
     tokio::join!(flush, retry);
+}
+
+impl Devices<'_> {
+    /// Stores the deferred updates of all partitions that this node leads, before it stops.
+    pub(crate) async fn store_waiting_presences(self) {
+        let directories = self.leader.state.directories().into_iter();
+        let led = directories.filter(|directory| directory.context().partition().has_lead());
+        join_all(led.map(|directory| async move { store_deferred(&directory).await })).await;
+    }
+
+    /// Returns the identities whose disconnects are not stored yet. Begins to store those that a former leader has left.
+    pub(in crate::leader) async fn confirm_disconnects(
+        self,
+        partition: PartitionId,
+        node: NodeId,
+        sessions: Vec<EndedSession>,
+    ) -> Result<Vec<IdentityId>, HubError> {
+        let directory = self.leader.state.directory_at(partition)?;
+        let context = directory.context().clone();
+        let find = move || {
+            let mut unsaved = Vec::new();
+            for ended in sessions {
+                let record = context.presence(&ended.identity)?;
+                unsaved
+                    .extend((record.connected && record.sequence == ended.epoch).then_some(ended));
+            }
+            Ok::<_, HubError>(unsaved)
+        };
+        let unsaved = run_blocking(find).await??;
+        let identities = Vec::from_iter(unsaved.iter().map(|ended| ended.identity.clone()));
+        if directory.context().awaits_sessions() {
+            directory.context().resumes().note_session(node);
+            let directory = &directory;
+            let ends = unsaved.into_iter().map(|ended| async move {
+                let device = directory.handle(&ended.identity.device)?;
+                device
+                    .execute(move |actor, ctx| {
+                        actor.end_awaited(&ended, ctx);
+                        Ok(())
+                    })
+                    .await
+            });
+            try_join_all(ends).await?;
+        }
+        Ok(identities)
+    }
 }
 
 /// `identities` have the order of their records, so that each replica reads each block of them once.
@@ -75,7 +123,7 @@ pub(in crate::leader) async fn store_deferred(directory: &Directory) {
 }
 
 async fn store_update(directory: &Directory, identity: IdentityId) {
-    match directory.handle_if_registered(&identity.device) {
+    match directory.handle(&identity.device) {
         Ok(device) => {
             let module = identity.module;
             let _ = device
@@ -83,9 +131,6 @@ async fn store_update(directory: &Directory, identity: IdentityId) {
                     actor.store_deferred_presence(module.as_ref(), reply, ctx)
                 })
                 .await;
-        }
-        Err(HubError::DeviceNotFound(_)) => {
-            drop(directory.context().deferred_presences().remove(&identity))
         }
         // The next round repeats it. After the end of the term, the next leader stores the disconnect.
         Err(error) => tracing::debug!(%identity, %error, "failed to store a deferred disconnect"),

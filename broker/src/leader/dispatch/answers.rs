@@ -161,6 +161,7 @@ answers! { leader:
     DiscardDeadLetters { partition, stream } => leader.endpoints().discard(partition, stream).await;
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
 
+    ConfirmDisconnects { partition, node, sessions } => leader.devices().confirm_disconnects(partition, node, sessions).await;
     ReportTroubles { partition, troubles } => leader.devices().store_troubles(partition, troubles).await;
     CountTroubles { partition } => leader.devices().count_troubles(partition).await;
     ListStrangers { since } => Ok(leader.devices().list_strangers(since));

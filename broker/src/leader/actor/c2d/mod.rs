@@ -113,7 +113,7 @@ impl C2d {
         self.last_command = command;
         if has_expired_lock {
             let sweep = self.sweep_command(identities, module, Some(session), now);
-            identities.context().propose(&sweep, |_| {});
+            identities.propose(&sweep, |_| {});
         }
         let identity = identities.id(module);
         let tokens = new_tokens(count);
@@ -281,7 +281,7 @@ impl C2d {
             return Ok(None);
         }
         if has_expired_lock(&queue, now) {
-            context.propose(&self.sweep_command(identities, module, session, now), |_| {});
+            identities.propose(&self.sweep_command(identities, module, session, now), |_| {});
         }
         Ok(Some(Command::LockC2d {
             identity,

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use actix::AsyncContext;
 use ironhub_api::session::CloseReason;
 use ironhub_domain::HubError;
 use ironhub_domain::c2d::{C2dMessage, Delivery, LockToken, Settlement};
@@ -59,16 +58,13 @@ impl DeviceActor {
             return;
         }
         let identity = self.identities.id(module.as_ref());
-        self.identities.context().propose(
-            &Command::PurgeC2d { identity, now: now() },
-            move |outcome| {
-                let count = outcome.and_then(|outcome| match outcome {
-                    Outcome::Affected(count) => Ok(count),
-                    other => Err(unexpected_outcome(&other)),
-                });
-                let _ = reply.send(count);
-            },
-        );
+        self.identities.propose(&Command::PurgeC2d { identity, now: now() }, move |outcome| {
+            let count = outcome.and_then(|outcome| match outcome {
+                Outcome::Affected(count) => Ok(count),
+                other => Err(unexpected_outcome(&other)),
+            });
+            let _ = reply.send(count);
+        });
     }
 
     /// Locks one message for an HTTPS request.
@@ -184,7 +180,7 @@ impl DeviceActor {
             Step::Retry => {
                 if self.c2d.begin_retry(module) {
                     let module = module.cloned();
-                    ctx.run_later(RETRY_AFTER, move |actor, ctx| {
+                    self.run_later(RETRY_AFTER, ctx, move |actor, ctx| {
                         actor.c2d.end_retry(module.as_ref());
                         actor.deliver_c2d(module.as_ref(), ctx);
                     });
@@ -220,7 +216,7 @@ impl DeviceActor {
         if !deferred.is_empty() {
             let number = self.sessions.current_number(module);
             let module = module.cloned();
-            ctx.run_later(Duration::ZERO, move |actor, ctx| {
+            self.run_later(Duration::ZERO, ctx, move |actor, ctx| {
                 for (lock, settlement) in deferred {
                     let (ignored, _) = Reply::channel();
                     actor.settle_c2d(module.clone(), number, lock, settlement, ignored, ctx);

@@ -16,6 +16,8 @@ mod twin;
 mod uploads;
 mod views;
 
+use std::time::Duration;
+
 use actix::fut::wrap_future;
 use actix::{Actor, ActorFutureExt, AsyncContext, Context, Handler};
 use bytes::Bytes;
@@ -171,10 +173,30 @@ impl DeviceActor {
         done: impl FnOnce(&mut Self, Result<Outcome, HubError>, &mut Ctx) + 'static,
     ) {
         let outcome = self.identities.context().submit(commands::encode(command));
-        ctx.spawn(
-            wrap_future(outcome)
-                .map(move |outcome, actor: &mut Self, ctx| done(actor, outcome, ctx)),
-        );
+        let work = self.identities.begin_work();
+        ctx.spawn(wrap_future(outcome).map(move |outcome, actor: &mut Self, ctx| {
+            done(actor, outcome, ctx);
+            drop(work);
+        }));
+    }
+
+    /// Starts a timer. The actor stays in the directory until it has run.
+    fn run_later(
+        &self,
+        delay: Duration,
+        ctx: &mut Ctx,
+        run: impl FnOnce(&mut Self, &mut Ctx) + 'static,
+    ) {
+        let work = self.identities.begin_work();
+        ctx.run_later(delay, move |actor, ctx| {
+            run(actor, ctx);
+            drop(work);
+        });
+    }
+
+    /// Whether a timer or a command of this actor can still change the records.
+    pub(super) fn has_work(&self) -> bool {
+        self.identities.has_work()
     }
 
     /// Calls `done` when the records contain everything that was acknowledged before. The mailbox pauses, so that the

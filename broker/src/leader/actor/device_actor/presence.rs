@@ -2,11 +2,11 @@
 
 use actix::fut::wrap_future;
 use actix::{ActorFutureExt, AsyncContext};
-use ironhub_api::session::CloseReason;
+use ironhub_api::session::{CloseReason, EndedSession};
 use ironhub_domain::ids::ModuleId;
 
 use super::{Ctx, DeviceActor};
-use crate::leader::actor::presence::StoredSignal;
+use crate::leader::actor::presence::{Presence, StoredSignal};
 use crate::leader::actor::reply::Reply;
 
 impl DeviceActor {
@@ -27,7 +27,17 @@ impl DeviceActor {
         if module.is_some() {
             self.restore_presence(module, ctx);
         }
-        if let Some(stored) = self.presence.stop_waiting(&self.identities, module, reason) {
+        if let Some(stored) = self.presence.stop_waiting(&self.identities, module, Some(reason)) {
+            self.configure_after_presence(module, stored, ctx);
+        }
+    }
+
+    /// Like [`Self::stop_waiting`], for a session that has ended at a former leader.
+    pub(crate) fn end_awaited(&mut self, ended: &EndedSession, ctx: &mut Ctx) {
+        let module = ended.identity.module.as_ref();
+        if self.presence.is_latest(&self.identities, module, ended.epoch)
+            && let Some(stored) = self.presence.stop_waiting(&self.identities, module, ended.reason)
+        {
             self.configure_after_presence(module, stored, ctx);
         }
     }
@@ -50,7 +60,9 @@ impl DeviceActor {
             return;
         };
         let module = module.cloned();
-        ctx.run_later(delay, move |actor, ctx| actor.flush_activity(module.as_ref(), None, ctx));
+        self.run_later(delay, ctx, move |actor, ctx| {
+            actor.flush_activity(module.as_ref(), None, ctx)
+        });
     }
 
     /// Stores the last activity. Drops `reply` if the record has it.
@@ -72,11 +84,7 @@ impl DeviceActor {
         reply: Reply<()>,
         ctx: &mut Ctx,
     ) {
-        if self.identities.check_registered(module).is_err() {
-            self.identities.context().deferred_presences().remove(&self.identities.id(module));
-        } else if let Some(stored) =
-            self.presence.store_deferred(&self.identities, module, Some(reply))
-        {
+        if let Some(stored) = Presence::store_deferred(&self.identities, module, Some(reply)) {
             self.configure_after_presence(module, stored, ctx);
         }
     }
@@ -91,11 +99,12 @@ impl DeviceActor {
         if !self.identities.context().facts().configurations.load().read_presence() {
             return;
         }
-        let module = module.cloned();
+        let (module, work) = (module.cloned(), self.identities.begin_work());
         ctx.spawn(wrap_future(stored).map(move |stored, actor: &mut Self, ctx| {
             if stored.is_ok() {
                 actor.update_configured_twins(module.as_ref(), None, ctx);
             }
+            drop(work);
         }));
     }
 }

@@ -14,6 +14,7 @@ use crate::clock::now;
 use crate::leader::actor::events::{lifecycle_event, put_event};
 use crate::leader::actor::identities::report_unreadable;
 use crate::leader::actor::login::{Proof, RegisteredCredentials};
+use crate::leader::actor::presence::Presence;
 use crate::leader::actor::reply::Reply;
 use crate::leader::context::{Turn, unexpected_outcome};
 
@@ -109,7 +110,7 @@ impl DeviceActor {
     }
 
     pub(crate) fn delete(&mut self, precondition: IfMatch, reply: Reply<()>, ctx: &mut Ctx) {
-        self.presence.store_all_deferred(&self.identities);
+        Presence::store_all_deferred(&self.identities);
         let delete =
             Command::DeleteDevice { id: self.identities.device_id().clone(), precondition };
         let event = lifecycle_event(&self.identities, None, false, now());
@@ -126,7 +127,7 @@ impl DeviceActor {
         reply: Reply<()>,
         ctx: &mut Ctx,
     ) {
-        self.presence.store_all_deferred(&self.identities);
+        Presence::store_all_deferred(&self.identities);
         let device = self.identities.device_id().clone();
         let delete = Command::DeleteModule { device, module: module.clone(), precondition };
         let event = lifecycle_event(&self.identities, Some(&module), false, now());

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use actix::AsyncContext;
 use ironhub_api::requests::connections::ConnectionView;
 use ironhub_api::session::{
     CloseReason, Control, Features, OpenSession, SessionReply, SessionStart,
@@ -55,6 +54,9 @@ impl DeviceActor {
         let received = attempt.request.received;
         // It may have waited for a leader, or in a link, while its client gave up and connected again.
         if self.has_later_login(module, received) && !Defect::OutdatedLoginAccepted.is_seeded() {
+            return attempt.reply.send(Err(HubError::Busy));
+        }
+        if self.identities.context().deferred_presences().is_full(&attempt.request.identity) {
             return attempt.reply.send(Err(HubError::Busy));
         }
         if self.finish_session(module, CloseReason::TakenOver, ctx) {
@@ -258,7 +260,7 @@ impl DeviceActor {
             self.store_disconnect(module, Some(reason), self.model_id(module), ctx);
         }
         let module = module.cloned();
-        ctx.run_later(FINISH_TIME_MAX, move |actor, ctx| {
+        self.run_later(FINISH_TIME_MAX, ctx, move |actor, ctx| {
             if let Some(session) = actor.sessions.end(module.as_ref(), number) {
                 let device = actor.identities.device_id();
                 tracing::debug!(%device, "session did not finish within the time limit");

@@ -29,7 +29,7 @@ impl DeviceActor {
 
     fn propose_upload(&self, command: Command, reply: Reply<()>) {
         match self.identities.check_may_act(None) {
-            Ok(()) => self.identities.context().propose(&command, |outcome| {
+            Ok(()) => self.identities.propose(&command, |outcome| {
                 let _ = reply.send(outcome.map(|_| ()));
             }),
             Err(error) => drop(reply.send(Err(error))),

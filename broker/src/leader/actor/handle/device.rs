@@ -1,7 +1,7 @@
 //! The handle of an active device. It enforces the limits of writes before a message enters the mailbox.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use actix::Addr;
@@ -15,7 +15,6 @@ use ironhub_domain::ids::ModuleId;
 use ironhub_domain::method::MethodAnswer;
 use ironhub_domain::registry::PutDevice;
 use parking_lot::Mutex;
-use scopeguard::{ScopeGuard, guard};
 use tokio::time::{sleep, timeout};
 
 use crate::leader::actor::device_actor::{Call, Ctx, DeviceActor, Run, SessionCall};
@@ -47,8 +46,8 @@ pub(crate) struct Slot {
     usage: Mutex<Usage>,
     /// A gateway has opened a session of the device or one of its modules.
     has_gateway: AtomicBool,
-    /// A caller has stopped waiting, so the actor may work on a change although it has no handle.
-    was_abandoned: AtomicBool,
+    /// The number of handles that were given out. It may wrap around.
+    uses: AtomicU32,
     /// Time when the handle was last given out, in seconds on the node's monotonic clock.
     used: AtomicU64,
 }
@@ -62,7 +61,7 @@ impl Slot {
             used_share: UsedShare::default(),
             usage: Mutex::default(),
             has_gateway: AtomicBool::new(false),
-            was_abandoned: AtomicBool::new(false),
+            uses: AtomicU32::new(0),
             used: AtomicU64::new(0),
         })
     }
@@ -94,13 +93,18 @@ impl Slot {
         (usage.last_minute(now_ms), usage.was_limited(now_ms))
     }
 
-    pub(crate) fn was_abandoned(&self) -> bool {
-        self.was_abandoned.load(Ordering::Acquire)
+    /// Changes with each new handle, which needs the lock of the directory.
+    pub(crate) fn uses(&self) -> u32 {
+        self.uses.load(Ordering::Relaxed)
     }
 
-    /// Lets the actor run `work` after all earlier requests and their changes, unless its mailbox is full.
-    pub(crate) fn try_run(&self, work: impl FnOnce() + Send + 'static) {
-        let _ = self.addr.try_send(Call::Run(Box::new(|_, _| work())));
+    /// Lets the actor call `run` after all earlier requests, unless its mailbox is full or it still has work then.
+    pub(crate) fn run_if_idle(&self, run: impl FnOnce() + Send + 'static) {
+        let _ = self.addr.try_send(Call::Run(Box::new(|actor, _| {
+            if !actor.has_work() {
+                run();
+            }
+        })));
     }
 
     pub(crate) fn is_used_after(&self, seconds: u64) -> bool {
@@ -116,6 +120,7 @@ pub(crate) struct DeviceHandle {
 
 impl DeviceHandle {
     pub(crate) fn new(slot: Arc<Slot>, now_seconds: u64) -> Self {
+        slot.uses.fetch_add(1, Ordering::Relaxed);
         slot.used.store(now_seconds, Ordering::Relaxed);
         Self { slot }
     }
@@ -337,11 +342,8 @@ impl DeviceHandle {
     pub(super) async fn call<T>(&self, call: impl FnOnce(Reply<T>) -> Call) -> Result<T, HubError> {
         self.context().partition().poll_schedule().alert();
         let (reply, answer) = Reply::channel();
-        let waiting = guard((), |()| self.slot.was_abandoned.store(true, Ordering::Release));
         self.slot.addr.send(call(reply)).await.map_err(|_| HubError::ShuttingDown)?;
-        let result = answer.await.map_err(|_| HubError::ShuttingDown)?;
-        ScopeGuard::into_inner(waiting);
-        result
+        answer.await.map_err(|_| HubError::ShuttingDown)?
     }
 }
 

@@ -9,6 +9,7 @@ use ironhub_domain::event::D2cMessage;
 use ironhub_domain::registry::{AuthenticationRequest, IfMatch, PutMode};
 
 use crate::hub::test_hub::*;
+use crate::leader::actor::reply::Reply;
 use crate::leader::tests::run_with_hub;
 use ironhub_api::session::{Batch, CloseReason, SessionStart};
 
@@ -46,21 +47,32 @@ fn disabling_a_device_closes_its_sessions_and_those_of_its_modules() {
 
 #[test]
 fn an_actor_is_not_released_while_it_may_work_for_a_caller_that_has_left() {
-    run_with_hub(async |hub| {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
         let id = &device().device;
         let directory = hub.state.directory(id);
         directory.handle(id).unwrap().view().await.unwrap();
         directory.clone().release(id).await;
         assert!(directory.active(id).is_none());
 
-        let (work, _replies) = std::sync::mpsc::channel();
+        // Its request could still be in the mailbox, behind the release.
+        directory.handle(id).unwrap().view().await.unwrap();
+        let mut release = Box::pin(directory.clone().release(id));
+        assert!(release.as_mut().now_or_never().is_none());
+        drop(directory.handle(id));
+        release.await;
+        assert!(directory.active(id).is_some());
+
+        disks.set_stalled(true);
         let handle = directory.handle(id).unwrap();
-        assert!(
-            handle.ask::<()>(move |_, reply, _| drop(work.send(reply))).now_or_never().is_none()
-        );
+        handle
+            .tell(|actor, ctx| actor.enqueue_c2d(None, message("1"), Reply::channel().0, ctx))
+            .await;
         drop(handle);
         directory.clone().release(id).await;
         assert!(directory.active(id).is_some());
+        disks.set_stalled(false);
     });
 }
 
@@ -79,7 +91,7 @@ fn an_actor_is_not_released_before_a_change_that_outlasts_its_request() {
         drop(handle);
         let mut release = Box::pin(directory.clone().release(id));
         assert!(release.as_mut().now_or_never().is_none());
-        assert!(directory.active(id).is_some());
+        assert_eq!(directory.len(), 1);
         drop(finish);
         release.await;
         assert!(directory.active(id).is_none());

@@ -109,7 +109,7 @@ impl Twins {
         versions.seen = versions.seen.min(twin.desired.version).max(version);
         if version > twin.desired_seen {
             let mark = Command::MarkDesiredSeen { identity: identities.id(module), version };
-            identities.context().propose(&mark, |outcome| {
+            identities.propose(&mark, |outcome| {
                 if let Err(error) = outcome {
                     tracing::debug!(%error, "failed to store the received version of desired properties");
                 }
