@@ -42,6 +42,9 @@ pub trait ReplicatedState: Send + Sync + 'static {
     /// The current time of the lease clock.
     fn lease_clock(&self) -> UnixMs;
 
+    /// Waits briefly until a node that starts has learned the lease clock. Until then it can jump ahead.
+    fn wait_for_lease_clock(&self) -> BoxFuture<'_, Result<(), BlobError>>;
+
     /// Stores the lease clock in the partitions with blobs that this node leads. Nodes delete the files of failed uploads by the stored time.
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>>;
 

@@ -186,6 +186,8 @@ pub(crate) struct TestState {
     pub(crate) records: Arc<Mutex<MemoryBlobs>>,
     /// The lease clock, in milliseconds.
     pub(crate) clock: AtomicU64,
+    /// The time to which the lease clock jumps when the node learns it. `u64::MAX` if it does not.
+    pub(crate) clock_of_hub: AtomicU64,
     /// The number of applied commands.
     pub(crate) commands: AtomicU64,
     pub(crate) links: Mutex<BTreeMap<u64, Link>>,
@@ -219,6 +221,15 @@ impl ReplicatedState for TestState {
 
     fn leads(&self, _: PartitionId) -> bool {
         true
+    }
+
+    fn wait_for_lease_clock(&self) -> BoxFuture<'_, Result<(), BlobError>> {
+        let time = self.clock_of_hub.load(Ordering::Relaxed);
+        if time == u64::MAX {
+            return ready(Err(BlobError::Unavailable("this node is starting"))).boxed();
+        }
+        self.clock.fetch_max(time, Ordering::Relaxed);
+        ready(Ok(())).boxed()
     }
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {

@@ -4,8 +4,8 @@
 //! the deletion of its container have an order. The hash of the container's name determines the partition. One partition
 //! commits thousands of checkpoints at once, so event processors do not need several of them.
 
-use std::sync::Arc;
-use std::time::Instant;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -25,6 +25,7 @@ use ironhub_domain::partition::{Command, Outcome};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
+use tokio::sync::SetOnce;
 
 use super::{Leader, internal_error};
 use crate::blob::state::{PartitionRecords, Visit};
@@ -35,24 +36,58 @@ use crate::partition::records;
 /// The first time of the lease clock, on a node that knows no other. It must not be the wall clock: that is ahead of a hub
 /// that was ever stopped, and a node with an empty disk would end all leases.
 const LEASE_CLOCK_START: UnixMs = UnixMs(86_400_000);
+/// Time for which a request waits for the lease clock. A node usually learns it within a second.
+const CLOCK_WAIT: Duration = Duration::from_secs(3);
+/// Time for which the system leader waits for the lease clock of a node that starts.
+const REPORTS_WAIT: Duration = Duration::from_secs(5);
 
 /// The clock of blob leases. It continues at the latest time that a partition has stored, so it stands still while the hub does
 /// not run, and leases are prolonged by this time, at most by their duration. Nodes tell each other its time, and the latest
 /// one counts. A node with a wrong wall clock can therefore neither end leases early nor keep them for long.
 #[derive(Default)]
-pub(crate) struct LeaseClock(Mutex<Option<(UnixMs, Instant)>>);
+pub(crate) struct LeaseClock {
+    time: Mutex<Option<(UnixMs, Instant)>>,
+    /// The node has the time of the hub. Until then the clock can still jump, which would shorten a new lease.
+    is_known: SetOnce<()>,
+    /// When this node first got reports as the system leader.
+    first_reports: OnceLock<Instant>,
+}
 
 impl LeaseClock {
     /// `None` until it is set.
     pub(crate) fn now(&self) -> Option<UnixMs> {
-        let (time, at) = (*self.0.lock())?;
+        let (time, at) = (*self.time.lock())?;
         Some(UnixMs(time.0.saturating_add(at.elapsed().as_millis() as u64)))
     }
 
+    /// `None` until this node has the time of the hub.
+    pub(crate) fn known(&self) -> Option<UnixMs> {
+        self.is_known.get().and(self.now())
+    }
+
     /// Sets the clock to a time that it has had on some node, unless it is ahead.
-    pub(crate) fn advance(&self, time: Option<UnixMs>) {
+    fn advance(&self, time: Option<UnixMs>) {
         if time > self.now() {
-            *self.0.lock() = time.map(|time| (time, Instant::now()));
+            *self.time.lock() = time.map(|time| (time, Instant::now()));
+        }
+    }
+
+    /// Takes the time that the system leader [knows](Self::known).
+    pub(crate) fn follow(&self, time: Option<UnixMs>) {
+        self.advance(time);
+        if time.is_some() {
+            let _ = self.is_known.set(());
+        }
+    }
+
+    /// Takes the times of all running nodes, on the system leader. A node has none until it has read its partitions.
+    pub(crate) fn merge(&self, times: &[Option<UnixMs>], now: Instant) {
+        let latest = times.iter().copied().max().flatten();
+        let has_waited = now - *self.first_reports.get_or_init(|| now) >= REPORTS_WAIT;
+        if has_waited || times.iter().all(Option::is_some) {
+            self.follow(latest);
+        } else {
+            self.advance(latest);
         }
     }
 }
@@ -154,6 +189,14 @@ impl ReplicatedState for PartitionBlobs {
 
     fn lease_clock(&self) -> UnixMs {
         self.clock.now().unwrap_or_default()
+    }
+
+    fn wait_for_lease_clock(&self) -> BoxFuture<'_, Result<(), BlobError>> {
+        async {
+            let known = tokio::time::timeout(CLOCK_WAIT, self.clock.is_known.wait()).await;
+            known.map(drop).map_err(|_| BlobError::Unavailable("this node is starting"))
+        }
+        .boxed()
     }
 
     fn store_lease_clock(&self, now: UnixMs) -> BoxFuture<'_, Result<(), BlobError>> {

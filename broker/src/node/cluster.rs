@@ -230,7 +230,7 @@ impl Cluster {
     pub(super) fn leader_status(&self, node: NodeId) -> Result<LeaderStatus, String> {
         Ok(LeaderStatus {
             summary: Json(self.overview.summarize_for(node).ok_or("this node does not lead yet")?),
-            lease_clock: self.hub.lease_clock.now().map(|time| time.0),
+            lease_clock: self.hub.lease_clock.known().map(|time| time.0),
             figures: Json(self.monitor.newest()),
             time: clock::now().0,
             backup: self.backups.newest(),

@@ -114,10 +114,8 @@ impl Coordinator {
         let layout = cluster.replicas().load_layout()?;
         let reports = cluster.reports(&membership).await;
         let survey = Survey::new(&membership, &reports, cluster.replicas().device_partitions());
-        cluster
-            .hub()
-            .lease_clock
-            .advance(reports.values().filter_map(|report| report.lease_clock).max().map(UnixMs));
+        let times = Vec::from_iter(reports.values().map(|report| report.lease_clock.map(UnixMs)));
+        cluster.hub().lease_clock.merge(&times, Instant::now());
         cluster.hub().tickets.renew(Instant::now());
         cluster.keep_files_for_backup(cluster.backups().newest());
         follow_clocks(&membership, &reports);
@@ -199,7 +197,7 @@ async fn follow(cluster: &Cluster, leader: NodeId) -> Option<Summary> {
     }
     let keys = status.ticket_keys.iter().filter_map(|key| hex::decode(key).ok()?.try_into().ok());
     cluster.hub().tickets.adopt(keys.collect());
-    cluster.hub().lease_clock.advance(status.lease_clock.map(UnixMs));
+    cluster.hub().lease_clock.follow(status.lease_clock.map(UnixMs));
     status.figures.0.into_iter().for_each(|figures| cluster.monitor().add(figures));
     Some(status.summary.0)
 }

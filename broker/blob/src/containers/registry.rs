@@ -68,6 +68,11 @@ impl Containers {
         })
     }
 
+    /// Call it before the time for a change of a lease is read. With an outdated clock, the lease would end early.
+    pub(crate) async fn wait_for_lease_clock(&self) -> Result<(), BlobError> {
+        self.state.wait_for_lease_clock().await
+    }
+
     /// The container of uploads.
     pub fn uploads(&self) -> &Container {
         &self.uploads.1

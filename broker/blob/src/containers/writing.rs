@@ -64,7 +64,7 @@ impl Container {
 
     /// Waits until a quorum has a file for a blob of this container.
     pub(crate) async fn finish_file(&self, writer: FileWriter) -> Result<Segment, BlobError> {
-        writer.finish(self.state.partition_of(&self.id.name), self.deadline()).await
+        writer.finish(self.state.partition_of(&self.id.name), self.deadline().await?).await
     }
 
     /// Stores an uncommitted block.
@@ -123,7 +123,7 @@ impl Container {
             return self.put_small(name, content.inline, new, stamp).await;
         }
         let partition = self.state.partition_of(&self.id.name);
-        let segments = self.files.link(content.segments, partition, self.deadline()).await?;
+        let segments = self.files.link(content.segments, partition, self.deadline().await?).await?;
         let change = to_write(ContentSource::Files(fit_into_command(segments)), new);
         to_blob(self.change(name, change, stamp).await?)
     }
@@ -186,8 +186,9 @@ impl Container {
         self.finish_file(writer).await
     }
 
-    fn deadline(&self) -> UnixMs {
-        UnixMs(self.state.lease_clock().0.saturating_add(COMPLETION_MS_MAX))
+    async fn deadline(&self) -> Result<UnixMs, BlobError> {
+        self.state.wait_for_lease_clock().await?;
+        Ok(UnixMs(self.state.lease_clock().0.saturating_add(COMPLETION_MS_MAX)))
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) fn lease_id(headers: &HeaderMap) -> Option<&str> {
 /// `PUT {blob}?comp=lease`.
 pub(super) async fn lease_blob(call: &BlobCall) -> Result<Reply, BlobError> {
     let (action, status) = parse_action(&call.head.headers)?;
+    call.service.containers.wait_for_lease_clock().await?;
     let stamp = call.stamp();
     let conditions = conditions::from_headers(&call.head.headers);
     let blob = call.container.lease(&call.name, action, conditions, stamp).await?;
@@ -32,6 +33,7 @@ pub(super) async fn lease_blob(call: &BlobCall) -> Result<Reply, BlobError> {
 /// `PUT {container}?restype=container&comp=lease`.
 pub(super) async fn lease_container(call: &Call, name: &ContainerName) -> Result<Reply, BlobError> {
     let (action, status) = parse_action(&call.head.headers)?;
+    call.service.containers.wait_for_lease_clock().await?;
     let conditions = conditions::from_headers(&call.head.headers);
     let (properties, lease) =
         call.service.containers.lease(name, action, conditions, call.now()).await?;

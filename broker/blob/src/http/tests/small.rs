@@ -39,3 +39,18 @@ async fn lease_expires_by_the_lease_clock() {
     assert_eq!(endpoint.get("d1/a", "").await.header("x-ms-lease-state"), "expired");
     endpoint.check(&acquire, "", "201").await;
 }
+
+#[tokio::test]
+async fn a_node_grants_no_lease_before_it_knows_the_lease_clock() {
+    let endpoint = Endpoint::new();
+    endpoint.put("d1/a", "").await;
+    let (url, state) = (endpoint.url("d1/a", "comp=lease&"), &endpoint.node.state);
+    let acquire = format!("PUT {url}\nx-ms-lease-action: acquire\nx-ms-lease-duration: 15");
+    state.clock_of_hub.store(u64::MAX, Ordering::Relaxed);
+    endpoint.check(&acquire, "", "503 ServerBusy").await;
+    let later = state.clock.load(Ordering::Relaxed) + 60_000;
+    state.clock_of_hub.store(later, Ordering::Relaxed);
+    endpoint.check(&acquire, "", "201").await;
+    state.clock.store(later + 14_999, Ordering::Relaxed);
+    assert_eq!(endpoint.get("d1/a", "").await.header("x-ms-lease-state"), "leased");
+}
