@@ -91,7 +91,7 @@ pub(super) async fn start(
     let port =
         socket.map(|socket| start_port(socket, &config.cluster, &cluster, &node_file, members));
     let port = port.transpose()?;
-    let node = start_replicas(&config, &cluster, &node_file, log, port.as_ref())?;
+    let node = start_replicas(&config, &cluster, &node_file, log.clone(), port.as_ref())?;
     let place = (address, config.cluster.zone.clone());
     if !node_file.has_others() {
         report_lost_data(&cluster, &place);
@@ -110,6 +110,7 @@ pub(super) async fn start(
     actix_rt::spawn(super::members::timekeeping::run(cluster.clone()));
     actix_rt::spawn(comparison::run(cluster.clone()));
     actix_rt::spawn(damage::check_after_start(cluster.clone()));
+    actix_rt::spawn(super::members::upgrade::conceal_log(cluster.clone(), log));
     actix_rt::spawn(damage::run(cluster.clone()));
     actix_rt::spawn(cluster.files().clone().run(clock::sleep_aligned));
     actix_rt::spawn(leader_log::run(cluster.clone()));

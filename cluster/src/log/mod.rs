@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 
 pub use self::disk::{Disk, DiskFile, FileDisk};
-pub use self::segment::{LogOptions, LogScan, SegmentLog, WriteMark};
+pub use self::segment::{LogOptions, LogScan, SECRET_SEQUENCES, SegmentLog, WriteMark};
 use crate::machine::{GroupId, ReplicaId};
 
 /// The type of a log entry.
@@ -203,4 +203,7 @@ pub trait LogStore: Send + Sync + 'static {
 
     /// Number of the last durable write. It grows with each write, also after a restart.
     fn writes(&self) -> u64;
+
+    /// Lets the number of the next write jump by a secret amount, if a client could guess it. Version 0.2 began its logs with 1.
+    fn conceal_writes(&self, random: u64);
 }

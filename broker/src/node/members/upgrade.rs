@@ -1,6 +1,9 @@
 //! Ends an upgrade: raises the version that the hub works with (docs/operations/upgrades.md).
 
+use std::sync::Arc;
+
 use ironhub_api::replies::cluster::Finalization;
+use ironhub_cluster::log::LogStore;
 use ironhub_domain::HubError;
 use ironhub_domain::version::ClusterVersion;
 
@@ -52,4 +55,19 @@ pub(crate) async fn detect_old_program(cluster: &Cluster) -> String {
         }
         clock::sleep_aligned(ROUND).await;
     }
+}
+
+/// Gives a log of version 0.2 secret sequence numbers when the upgrade is finalized. That version would take the jump for lost writes.
+///
+/// It also waits until the node serves: the others recognize an old disk by these numbers, so they must see the old ones first.
+pub(crate) async fn conceal_log(cluster: Arc<Cluster>, log: Arc<dyn LogStore>) {
+    let is_finalized = || {
+        let stored = cluster.members().load().ok().flatten();
+        stored.is_some_and(|(hub, _)| hub.version >= ClusterVersion::V0_3)
+    };
+    while !(cluster.hub().link_entry.is_open() && is_finalized()) {
+        clock::sleep_aligned(2 * ROUND).await;
+    }
+    // This waits for the running sync of the log.
+    drop(tokio::task::spawn_blocking(move || log.conceal_writes(rand::random())).await);
 }

@@ -1,13 +1,13 @@
 //! Opens the log and the state store of a node, with sizes that suit its disk.
 
 use std::fs;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context;
 use ironhub_cluster::log::{
-    Disk, FileDisk, GroupLog, LogOptions, LogScan, LogStore, SegmentLog, WriteMark,
+    Disk, FileDisk, GroupLog, LogOptions, LogScan, LogStore, SECRET_SEQUENCES, SegmentLog,
+    WriteMark,
 };
 use ironhub_cluster::partition::{StateFit, limits};
 use ironhub_cluster::storage::{
@@ -27,8 +27,6 @@ use crate::partition::event_index;
 /// a node could not start on a full disk without this space.
 const BALLAST: &str = "ballast";
 const BALLAST_BYTES: u64 = 4 << 20;
-/// A new log begins at a secret number, so that no client can imitate a frame of it.
-const FIRST_SEQUENCES: Range<u64> = 1 << 32..1 << 62;
 /// The file of the [`WriteMark`]. It is outside of the directory of the log, which may be replaced as a whole.
 pub(crate) const WRITE_MARK: &str = "last-write";
 
@@ -136,7 +134,7 @@ impl StorageScan {
             tracing::warn!(%error, "the next start cannot notice if the log loses its end");
         });
         let log = log
-            .open(mark.ok(), rand::random_range(FIRST_SEQUENCES))
+            .open(mark.ok(), rand::random_range(SECRET_SEQUENCES))
             .map_err(|error| anyhow::anyhow!("the log: {error}"))?;
         let events = open_disk(&dir.join("events"))?;
         let open_state = || open_state(&dir, space, Arc::clone(&events), &groups, is_only_copy);

@@ -21,6 +21,7 @@ mod read;
 mod record;
 mod recovery;
 mod roll;
+mod sequence;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -33,6 +34,7 @@ use parking_lot::{Mutex, RwLock};
 use self::index::Index;
 pub use self::mark::WriteMark;
 pub use self::recovery::LogScan;
+pub use self::sequence::SECRET_SEQUENCES;
 use self::writer::Writer;
 use crate::log::disk::Disk;
 use crate::log::{GroupLog, LogEntry, LogError, LogStore, LogWrite};
@@ -179,6 +181,11 @@ impl LogStore for SegmentLog {
 
     fn writes(&self) -> u64 {
         self.writer.lock().sequence
+    }
+
+    fn conceal_writes(&self, random: u64) {
+        let mut writer = self.writer.lock();
+        writer.jump = sequence::choose_jump(writer.sequence, random);
     }
 }
 

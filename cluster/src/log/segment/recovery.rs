@@ -5,16 +5,14 @@
 //! lost records: see [`Replay::finish`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::Arc;
 
 use super::frame::{self, Frame, FrameBuffer, FrameKind};
 use super::index::{FramePosition, Index, Segment};
 use super::roll::create_segment;
+use super::sequence::{following, is_next};
 use super::writer::Writer;
-use super::{
-    FOOTER, LogOptions, SEGMENT_BYTES_MAX, SegmentLog, WriteMark, segment_id, segment_name,
-};
+use super::{FOOTER, LogOptions, SegmentLog, WriteMark, segment_id, segment_name};
 use crate::log::disk::{Disk, DiskFile};
 use crate::log::{GroupLog, LogError, LogStart};
 use crate::machine::GroupId;
@@ -195,12 +193,6 @@ fn drop_torn_newest(
     Ok(())
 }
 
-/// The sequence numbers that a frame can have in the two segments after this one.
-fn following(sequence: u64) -> Range<u64> {
-    const FRAMES_MAX: u64 = 2 * SEGMENT_BYTES_MAX / frame::HEADER_BYTES as u64;
-    sequence + 1..sequence.saturating_add(FRAMES_MAX)
-}
-
 /// Replays the segments in order, and tracks which frames are lost.
 #[derive(Default)]
 struct Replay {
@@ -229,7 +221,8 @@ impl Replay {
                     let end = offset + frame.bytes;
                     let is_torn = is_newest
                         && frame.has_gap(bytes, offset)
-                        && frame::later_frame(bytes, id, end, following(frame.sequence)).is_none();
+                        && frame::later_frame(bytes, id, end, following(frame.sequence, end))
+                            .is_none();
                     if is_torn {
                         return Ok(offset);
                     }
@@ -240,12 +233,13 @@ impl Replay {
                 Err(why) => why,
             };
             let next = self.is_started.then_some(self.sequence + 1);
-            if frame::repair_bit_flip(bytes, id, offset, next) {
+            // The numbers can jump at the start of a segment.
+            if frame::repair_bit_flip(bytes, id, offset, next.filter(|_| offset > 0)) {
                 let segment = segment_name(id);
                 tracing::warn!(segment, offset, "a changed bit in the log was corrected");
                 continue;
             }
-            let sequences = next.map_or(2..u64::MAX, following);
+            let sequences = next.map_or(2..u64::MAX, |next| following(next, offset));
             let Some(next) = frame::later_frame(bytes, id, offset, sequences) else {
                 return Ok(offset);
             };
@@ -291,7 +285,7 @@ impl Replay {
                 what,
             });
         }
-        if !is_first && frame.sequence > self.sequence + 1 {
+        if !is_first && !is_next(self.sequence, frame.sequence) {
             self.lost = frame.sequence - 1;
         }
         if is_first && frame.kind != FrameKind::Checkpoint {

@@ -60,7 +60,7 @@ impl SegmentLog {
             self.disk.as_ref(),
             &self.options,
             writer.segment + 1,
-            writer.sequence + 1,
+            writer.sequence + writer.jump + 1,
             &mut frame,
             bytes,
         );
@@ -83,7 +83,7 @@ impl SegmentLog {
             let _ = writer.file.write_at(writer.end, &FOOTER);
         }
         writer.segment += 1;
-        writer.sequence += 1;
+        writer.sequence += std::mem::take(&mut writer.jump) + 1;
         writer.file = file.clone();
         writer.offset = offset;
         writer.refused = 0;

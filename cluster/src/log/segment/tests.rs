@@ -56,28 +56,62 @@ fn a_large_segment_is_replaced_after_a_start_with_smaller_ones() {
     assert!(log.bytes() <= 2 * 4096, "{} bytes", log.bytes());
 }
 
+fn write_entry(log: &SegmentLog, index: u64, data: &[u8]) {
+    let entries = vec![LogEntry { data: Bytes::copy_from_slice(data), ..entry(index, 1, "") }];
+    let groups = vec![(GroupId(1), GroupWrite { entries, ..GroupWrite::default() })];
+    log.write(&LogWrite { groups }).unwrap();
+}
+
+fn scan(disk: &SimDisk) -> LogScan {
+    let options = LogOptions { segment_bytes: 8192, ..LogOptions::default() };
+    SegmentLog::scan(Arc::new(disk.clone()), options, 0).unwrap()
+}
+
 #[test]
 fn data_that_imitates_a_frame_in_a_torn_write_is_ignored() {
     const PLACE: usize = 2048;
-    let write = |data: Vec<u8>| {
+    // The second log is one of version 0.2, so the client knows its next numbers.
+    for (first, guess, segment) in [(1 << 50, 1 << 60, 1), (1, 6, 2)] {
+        let write = |data: Vec<u8>| {
+            let disk = SimDisk::new(1);
+            let log = scan(&disk).open(None, first).unwrap();
+            log.conceal_writes(7);
+            write_entry(&log, 1, &data);
+            (disk.contents(&segment_name(segment)).unwrap(), disk)
+        };
+        let mut data = vec![7; 3000];
+        let start = write(data.clone()).0.windows(100).position(|bytes| bytes == [7; 100]).unwrap();
+        let mut forged = frame::FrameBuffer::default();
+        forged.begin();
+        let forged = forged.seal(segment, PLACE as u64, guess, frame::FrameKind::Write);
+        data[PLACE - start..][..forged.len()].copy_from_slice(forged);
+        let (mut bytes, disk) = write(data);
+        // The first sector of the write is lost. The frame before it is empty.
+        bytes[frame::HEADER_BYTES + frame::END_BYTES..512].fill(0);
+        disk.set_contents(&segment_name(segment), bytes);
+        let scan = scan(&disk);
+        assert!(!scan.has_holes() && scan.lost_end().is_none(), "{first}");
+    }
+}
+
+#[test]
+fn the_jump_to_secret_numbers_happens_once_and_hides_no_damage() {
+    // The bytes of a segment that are inverted, and whether a frame is then missing.
+    let cases = [(1, 0..0, false), (2, 0..4, true), (1, 29..33, true)];
+    for (segment, damaged, has_holes) in cases {
         let disk = SimDisk::new(1);
-        let options = LogOptions { segment_bytes: 8192, ..LogOptions::default() };
-        let log = SegmentLog::scan(Arc::new(disk.clone()), options, 0).unwrap();
-        let entries = vec![LogEntry { data: data.into(), ..entry(1, 1, "") }];
-        let groups = vec![(GroupId(1), GroupWrite { entries, ..GroupWrite::default() })];
-        log.open(None, 1 << 50).unwrap().write(&LogWrite { groups }).unwrap();
-        (disk.contents(&segment_name(1)).unwrap(), disk)
-    };
-    let mut data = vec![7; 3000];
-    let start = write(data.clone()).0.windows(100).position(|bytes| bytes == [7; 100]).unwrap();
-    let mut forged = frame::FrameBuffer::default();
-    forged.begin();
-    let forged = forged.seal(1, PLACE as u64, 1 << 60, frame::FrameKind::Write);
-    data[PLACE - start..][..forged.len()].copy_from_slice(forged);
-    let (mut bytes, disk) = write(data);
-    // The first sector of the write is lost. The frame before it is empty.
-    bytes[frame::HEADER_BYTES + frame::END_BYTES..512].fill(0);
-    disk.set_contents(&segment_name(1), bytes);
-    let scan = SegmentLog::scan(Arc::new(disk), LogOptions::default(), 0).unwrap();
-    assert!(!scan.has_holes() && scan.lost_end().is_none());
+        let log = scan(&disk).open(None, 1).unwrap();
+        for index in 1..=3 {
+            write_entry(&log, index, b"event");
+            log.conceal_writes(u64::MAX);
+        }
+        assert!(log.writes() > SECRET_SEQUENCES.start && log.segments() == 2);
+        let mut bytes = disk.contents(&segment_name(segment)).unwrap();
+        bytes[damaged].iter_mut().for_each(|byte| *byte = !*byte);
+        disk.set_contents(&segment_name(segment), bytes);
+        let scan = scan(&disk);
+        assert_eq!((scan.has_holes(), scan.lost_end()), (has_holes, None), "segment {segment}");
+        let reopened = scan.open(None, 1).unwrap();
+        assert_eq!((reopened.writes(), reopened.groups()[0].1.last_index), (log.writes(), 3));
+    }
 }

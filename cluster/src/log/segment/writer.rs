@@ -33,6 +33,8 @@ pub(super) struct Writer {
     pub end: u64,
     /// Sequence number of the last frame.
     pub sequence: u64,
+    /// The sequence numbers to leave out before the next segment.
+    pub jump: u64,
     /// Bytes after `offset` that a write may have changed before it failed on a full disk.
     pub refused: usize,
     /// End of the blocks that have been written, with frames or with zeros.
@@ -57,6 +59,7 @@ impl Writer {
             offset,
             end,
             sequence,
+            jump: 0,
             refused: 0,
             initialized: 0,
             frame,
@@ -232,8 +235,9 @@ impl SegmentLog {
         let bytes = frame_bytes(write);
         if !writer.fits(bytes) {
             self.make_space(writer, bytes)?;
-        } else if writer.offset > self.options.segment_bytes {
-            // The segment is from a start with larger ones, and would keep the log too long. A full disk keeps it in use.
+        } else if writer.offset > self.options.segment_bytes || writer.jump > 0 {
+            // The segment is from a start with larger ones, and would keep the log too long, or its sequence numbers are not secret.
+            // A full disk keeps it in use.
             match self.make_space(writer, bytes) {
                 Err(LogError::Full { .. }) if writer.fits(bytes) => {}
                 other => other?,
