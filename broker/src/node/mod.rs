@@ -129,10 +129,9 @@ async fn serve(config: Config) -> anyhow::Result<()> {
     };
     let mut is_dismissed = false;
     let failure = tokio::select! {
-        () = members::removal::wait(&cluster, &members) => {
-            tracing::info!("the hub has removed this node");
-            is_dismissed = true;
-            None
+        removed = members::removal::wait(&cluster, &members) => {
+            is_dismissed = removed.is_ok();
+            removed.inspect(|()| tracing::info!("the hub has removed this node")).err()
         }
         signal = &mut signal => {
             signal.context("waiting for signals")?;

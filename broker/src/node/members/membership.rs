@@ -223,6 +223,14 @@ impl Membership {
         self.removed.get(&node).is_some_and(|removed| incarnation <= removed.incarnation.into())
     }
 
+    /// Whether a later incarnation has joined with the id of this one. A node that is only [fenced](Self::fence) has no address.
+    pub(crate) fn is_superseded(&self, node: NodeId, incarnation: u64) -> bool {
+        let entry = self.nodes.get(&node);
+        entry.is_some_and(|entry| {
+            incarnation < entry.incarnation.into() && !entry.address.is_empty()
+        })
+    }
+
     /// Whether a node is still in the list after [`Self::dismiss`].
     pub(crate) fn is_closing(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|entry| self.is_removed(node, entry.incarnation.into()))

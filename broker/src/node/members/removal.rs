@@ -24,6 +24,8 @@ use crate::node::keys::shared_files::JOIN_TOKEN;
 pub(crate) const MARK: &str = "removed";
 const MARK_TEXT: &str =
     "This node was removed from its hub. Delete this directory to use the machine as a new node.\n";
+/// The answer to the inquiry of a node whose id another one has taken. Nodes compare this text, so it must not change.
+pub(crate) const SUPERSEDED: &str = "a node with another disk has joined the hub with this id";
 /// Interval between the inquiries of a node that hears no leader.
 const INQUIRE_EVERY: Duration = Duration::from_secs(2);
 
@@ -51,8 +53,11 @@ pub(crate) fn clear_if_marked(dir: &Path) -> anyhow::Result<bool> {
     Ok(is_marked)
 }
 
-/// Returns when the hub has removed this node.
-pub(crate) async fn wait(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) {
+/// Returns when the hub has removed this node. Returns an error if another node has taken its id: this one then keeps its data.
+pub(crate) async fn wait(
+    cluster: &Cluster,
+    members: &watch::Sender<Arc<Members>>,
+) -> Result<(), String> {
     let mut applied = cluster.replicas().watermarks().subscribe_system();
     let dismissed = async {
         let own = cluster.members().incarnation();
@@ -68,14 +73,17 @@ pub(crate) async fn wait(cluster: &Cluster, members: &watch::Sender<Arc<Members>
         }
     };
     tokio::select! {
-        () = dismissed => {}
-        () = keep_inquiring(cluster, members) => {}
+        () = dismissed => Ok(()),
+        result = keep_inquiring(cluster, members) => result,
     }
 }
 
 /// The members may have changed while this node was down: it may refuse a leader that has joined since, or it was removed. So it asks
-/// as a new node would, with the join token. Returns if it was removed.
-async fn keep_inquiring(cluster: &Cluster, members: &watch::Sender<Arc<Members>>) {
+/// as a new node would, with the join token. Returns if it was removed or superseded.
+async fn keep_inquiring(
+    cluster: &Cluster,
+    members: &watch::Sender<Arc<Members>>,
+) -> Result<(), String> {
     let mut had_leader = true;
     loop {
         clock::sleep_aligned(INQUIRE_EVERY).await;
@@ -85,7 +93,13 @@ async fn keep_inquiring(cluster: &Cluster, members: &watch::Sender<Arc<Members>>
         }
         let known = members.borrow().clone();
         match inquire(cluster, &known).await {
-            Some(Err(Refusal::Denied(_))) => return,
+            Some(Err(Refusal::Denied(_))) => return Ok(()),
+            Some(Err(Refusal::Retry(reason))) if reason == SUPERSEDED => {
+                return Err(format!(
+                    "{SUPERSEDED} ({}); to use this machine again, start it with an empty data directory and a free --node-id",
+                    cluster.node()
+                ));
+            }
             Some(Ok(grant)) if grant.members != *known => {
                 match cluster.members().remember_list(&grant.members, grant.incarnation as u32) {
                     Ok(newest) => drop(members.send_replace(Arc::new(newest))),

@@ -23,6 +23,7 @@ use crate::node::admin::diagnostics;
 use crate::node::admin::monitor::MonitorReport;
 use crate::node::cluster::Cluster;
 use crate::node::keys::shared_files::SharedFiles;
+use crate::node::members::removal;
 use crate::node::replicas::files::FILE_METHOD;
 use crate::node::replicas::{comparison, placement};
 
@@ -168,6 +169,8 @@ async fn answer_inquiry(
     let is_this_hub = hub == cluster.members().hub();
     if is_this_hub && membership.is_removed(node, incarnation) {
         return Err(Refusal::Denied(format!("node {node} was removed")).into());
+    } else if is_this_hub && membership.is_superseded(node, incarnation) {
+        return Err(Refusal::Retry(removal::SUPERSEDED.into()).into());
     } else if !is_this_hub || !members.contains(node, incarnation) {
         return Err(Refusal::Retry(format!("this node {node} is no member")).into());
     }
