@@ -1,4 +1,4 @@
-//! The events that are missing in an event log, because the only copy of their rows is damaged.
+//! The events that are missing in an event log, because no copy of their rows is intact.
 
 use std::fmt;
 use std::ops::{ControlFlow, Range};

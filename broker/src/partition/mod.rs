@@ -21,6 +21,7 @@ mod record_source;
 pub mod records;
 pub mod retention;
 mod row;
+pub(crate) mod salvage;
 pub(crate) mod split;
 mod table;
 #[cfg(test)]

@@ -301,6 +301,26 @@ def test_files_that_change_during_a_backup_have_the_version_of_its_start(hubs, t
         assert files.download_blob(name).readall() == CONTENT, name
 
 
+def test_other_replicas_supply_the_damaged_events_of_all_partitions(hubs, tmp_path):
+    hub = hubs(ThreeNodeHub, "old", "--hub-partitions", "6").start()
+    for number in range(24):
+        eventhub.send(hub.device(f"sensor-{number}"), 3)
+    expected = eventhub.last_numbers(hub)
+    # Afterwards, the nodes read the events from their files.
+    hub.stop()
+    node = hub.start().leading()
+    for file in node.data.glob("events/*.events"):
+        content = bytearray(file.read_bytes())
+        content[len(content) // 2] ^= 1
+        file.write_bytes(content)
+    assert "starting again" not in backup(node, "create", tmp_path / "hub.backup").stderr
+    hub.stop()
+    new = hubs(OneNodeHub, "new")
+    backup(new, "restore", tmp_path / "hub.backup")
+    for partition, events in eventhub.read_all(new.start()).items():
+        assert [event["sequence"] for event in events] == list(range(expected[partition] + 1))
+
+
 def test_a_backup_under_load_has_everything_that_was_acknowledged_before(hubs, tmp_path):
     hub = hubs(ThreeNodeHub, "old", *PARTITIONS).start()
     devices = [hub.device(f"load-{number}") for number in range(4)]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use bytes::Bytes;
-use ironhub_cluster::storage::{Area, StateView};
+use ironhub_cluster::storage::{Area, StateView, StorageError};
 use ironhub_domain::blob::{FileId, FileRecord};
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::PartitionId;
@@ -23,8 +23,8 @@ use crate::node::keys::shared_files::NODE_SECRETS;
 use crate::node::members::membership;
 use crate::node::members::membership::Membership;
 use crate::node::replicas::table;
-use crate::partition::backup;
 use crate::partition::hole::Hole;
+use crate::partition::{backup, salvage};
 
 /// Typical size of the records of a device with a small twin.
 const DEVICE_BYTES: u64 = 300;
@@ -72,8 +72,9 @@ impl Export {
         }))?;
         write_files(&cluster, &view, partitions, output)?;
         let start = Instant::now();
-        for area in [Area::Records, Area::Events] {
-            write_rows(&view, area, partitions, output)?;
+        write_records(&view, partitions, output)?;
+        for missing in write_events(&view, partitions, output)? {
+            output.send(&BackupEntry::Missing(missing))?;
         }
         for (hole, reason) in Hole::list_since(&**cluster.replicas().store(), start)? {
             output.send(&BackupEntry::Missing(Missing { file: hole.to_string(), reason }))?;
@@ -87,42 +88,91 @@ impl Export {
     }
 }
 
-/// Writes all rows of an area, without the list of nodes and the secrets that admit a node to this hub.
-fn write_rows(
-    view: &dyn StateView,
-    area: Area,
-    partitions: u32,
-    output: &mut Output,
-) -> anyhow::Result<()> {
+/// Writes all records, without the list of nodes and the secrets that admit a node to this hub.
+fn write_records(view: &HubView, partitions: u32, output: &mut Output) -> anyhow::Result<()> {
     let secrets = NODE_SECRETS.map(|name| backup::document_key(DocumentKind::SharedFile, name));
     let nodes = [membership::DOCUMENT, table::DOCUMENT]
         .map(|id| backup::document_key(DocumentKind::Cluster, id));
-    let mut rows = Vec::new();
-    let mut bytes = 0;
+    let mut batch = RowBatch::new(Area::Records, output);
     for partition in PartitionId::all(partitions) {
         let (from, to) = backup::key_range(partition);
-        let mut sent = Ok(());
-        view.scan(area, &from, &to, &mut |key, value| {
-            if nodes.iter().chain(&secrets).all(|omitted| key != omitted) {
-                rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-                bytes += key.len() + value.len();
-            }
-            if bytes >= ENTRY_BYTES {
-                bytes = 0;
-                sent = output.send(&rows_entry(area, std::mem::take(&mut rows)));
-            }
-            if sent.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        view.scan(Area::Records, &from, &to, &mut |key, value| {
+            let is_omitted = nodes.iter().chain(&secrets).any(|omitted| key == omitted);
+            if is_omitted { ControlFlow::Continue(()) } else { batch.add(key, value) }
         })
         .with_context(|| format!("reading partition {partition}"))?;
-        sent?;
+        batch.check()?;
     }
-    output.send(&rows_entry(area, rows))
+    batch.flush()
 }
 
-fn rows_entry(area: Area, rows: Vec<(Bytes, Bytes)>) -> BackupEntry {
-    match area {
-        Area::Records => BackupEntry::Records { rows },
-        Area::Events => BackupEntry::Events { rows },
+/// Writes all events. Other replicas supply the damaged ones. Returns those that no replica has.
+fn write_events(
+    view: &HubView,
+    partitions: u32,
+    output: &mut Output,
+) -> anyhow::Result<Vec<Missing>> {
+    let (mut batch, mut missing) = (RowBatch::new(Area::Events, output), Vec::new());
+    for partition in PartitionId::all(partitions) {
+        let (from, to) = backup::key_range(partition);
+        batch.last = None;
+        match view.scan(Area::Events, &from, &to, &mut |key, value| batch.add(key, value)) {
+            Err(StorageError::Damaged(reason)) => {
+                let (replicas, last) = (view.open_replicas(partition), batch.last.clone());
+                let others = Vec::from_iter(replicas.iter().map(|view| view as &dyn StateView));
+                let last = last.as_ref().map(|(key, value)| (&**key, &**value));
+                let visit = &mut |key: &[u8], value: &[u8]| batch.add(key, value);
+                salvage::scan_rest(view, &others, partition, last, visit).map(|holes| {
+                    let describe =
+                        |hole: Hole| Missing { file: hole.to_string(), reason: reason.clone() };
+                    missing.extend(holes.into_iter().map(describe));
+                })
+            }
+            other => other,
+        }
+        .with_context(|| format!("reading partition {partition}"))?;
+        batch.check()?;
+    }
+    batch.flush().map(|()| missing)
+}
+
+/// Collects rows until they fill an entry.
+struct RowBatch<'a> {
+    area: Area,
+    output: &'a mut Output,
+    rows: Vec<(Bytes, Bytes)>,
+    bytes: usize,
+    last: Option<(Bytes, Bytes)>,
+    /// The error that has ended a scan.
+    failure: Option<anyhow::Error>,
+}
+
+impl<'a> RowBatch<'a> {
+    fn new(area: Area, output: &'a mut Output) -> Self {
+        Self { area, output, rows: Vec::new(), bytes: 0, last: None, failure: None }
+    }
+
+    fn add(&mut self, key: &[u8], value: &[u8]) -> ControlFlow<()> {
+        let row = self.last.insert((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+        self.rows.push(row.clone());
+        self.bytes += key.len() + value.len();
+        if self.bytes >= ENTRY_BYTES {
+            self.failure = self.flush().err();
+        }
+        if self.failure.is_none() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+
+    fn check(&mut self) -> anyhow::Result<()> {
+        self.failure.take().map_or(Ok(()), Err)
+    }
+
+    fn flush(&mut self) -> anyhow::Result<()> {
+        let rows = std::mem::take(&mut self.rows);
+        self.bytes = 0;
+        self.output.send(&match self.area {
+            Area::Records => BackupEntry::Records { rows },
+            Area::Events => BackupEntry::Events { rows },
+        })
     }
 }
 

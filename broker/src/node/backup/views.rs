@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::try_join_all;
 use ironhub_api::requests::steps::GetAppliedIndex;
 use ironhub_cluster::storage::{Area, Direction, StateView, StorageError, Visit};
 use ironhub_domain::HubError;
@@ -74,7 +74,7 @@ fn read_rows(view: &dyn StateView, call: &ReadView) -> Result<ViewRows, StorageE
     let area = if call.of_events { Area::Events } else { Area::Records };
     let mut reply = ViewRows::default();
     let mut bytes = 0;
-    view.scan(area, &call.from, &call.to, &mut |key, value| {
+    let scanned = view.scan(area, &call.from, &call.to, &mut |key, value| {
         bytes += key.len() + value.len();
         if bytes > REPLY_BYTES && !reply.rows.is_empty() {
             reply.next = Some(Bytes::copy_from_slice(key));
@@ -82,7 +82,11 @@ fn read_rows(view: &dyn StateView, call: &ReadView) -> Result<ViewRows, StorageE
         }
         reply.rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
         ControlFlow::Continue(())
-    })?;
+    });
+    match scanned {
+        Err(StorageError::Damaged(reason)) if call.accepts_damage => reply.damage = Some(reason),
+        other => other?,
+    }
     Ok(reply)
 }
 
@@ -108,12 +112,10 @@ async fn open_local(
 pub(super) struct HubView {
     cluster: Arc<Cluster>,
     runtime: Handle,
-    /// Identifies the views on the other nodes.
-    id: u64,
     local: Box<dyn StateView>,
     /// The partitions that are not read from this node.
     remote: BTreeMap<PartitionId, NodeId>,
-    keeper: JoinHandle<()>,
+    others: BTreeMap<NodeId, RemoteView>,
     /// No message of free topics was on its way between two partitions.
     pub(super) is_flushed: bool,
 }
@@ -157,19 +159,73 @@ impl HubView {
         });
         try_join_all(others).await?;
         let local = open_local(cluster, &own).await?;
-        let keeper = runtime.spawn(keep_open(cluster.clone(), nodes, id));
-        Ok(Self { cluster: cluster.clone(), runtime, id, local, remote, keeper, is_flushed: true })
+        let others =
+            nodes.into_iter().map(|node| (node, RemoteView::new(cluster, &runtime, node, id)));
+        let others = others.collect();
+        Ok(Self { cluster: cluster.clone(), runtime, local, remote, others, is_flushed: true })
     }
 
-    fn read_remote(&self, node: NodeId, call: &ReadView) -> Result<ViewRows, StorageError> {
+    fn find_view(&self, key: &[u8]) -> &dyn StateView {
+        let node = backup::partition_of(key).and_then(|partition| self.remote.get(&partition));
+        match node.and_then(|node| self.others.get(node)) {
+            Some(view) => view,
+            None => &*self.local,
+        }
+    }
+
+    /// Opens views of all replicas of a partition that can be reached. They are newer than this view. Blocks.
+    pub(super) fn open_replicas(&self, partition: PartitionId) -> Vec<RemoteView> {
+        let (cluster, id) = (&self.cluster, rand::random());
+        let opened = self.runtime.block_on(async {
+            let leader = cluster.hub().link_entry.leader()?;
+            let (_, index) = leader.call(GetAppliedIndex { partition }).await?;
+            cluster.call_all(OpenView { view: id, indexes: vec![(partition, index)] }).await
+        });
+        let nodes = opened.into_iter().flat_map(|opened| opened.replies.into_keys());
+        nodes.map(|node| RemoteView::new(cluster, &self.runtime, node, id)).collect()
+    }
+}
+
+impl StateView for HubView {
+    fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
+        self.find_view(key).get(area, key)
+    }
+
+    fn scan_in(
+        &self,
+        direction: Direction,
+        area: Area,
+        keys: Range<&[u8]>,
+        visit: Visit<'_>,
+    ) -> Result<(), StorageError> {
+        self.find_view(keys.start).scan_in(direction, area, keys, visit)
+    }
+}
+
+/// A view that a node keeps open until this is dropped. Reads block, and only go forward.
+pub(super) struct RemoteView {
+    cluster: Arc<Cluster>,
+    runtime: Handle,
+    node: NodeId,
+    id: u64,
+    keeper: JoinHandle<()>,
+}
+
+impl RemoteView {
+    fn new(cluster: &Arc<Cluster>, runtime: &Handle, node: NodeId, id: u64) -> Self {
+        let keeper = runtime.spawn(keep_open(cluster.clone(), node, id));
+        Self { cluster: cluster.clone(), runtime: runtime.clone(), node, id, keeper }
+    }
+
+    fn read(&self, call: &ReadView) -> Result<ViewRows, StorageError> {
         let mut attempts = 0;
         loop {
             attempts += 1;
-            match self.runtime.block_on(self.cluster.call(node, call.clone())) {
+            match self.runtime.block_on(self.cluster.call(self.node, call.clone())) {
                 Err(_) if attempts < READS_MAX => std::thread::sleep(Duration::from_secs(1)),
                 reply => {
                     return reply.map_err(|why| StorageError::Engine {
-                        message: format!("node {node}: {why}"),
+                        message: format!("node {}: {why}", self.node),
                         full: false,
                     });
                 }
@@ -178,24 +234,21 @@ impl HubView {
     }
 }
 
-async fn keep_open(cluster: Arc<Cluster>, nodes: Vec<NodeId>, view: u64) {
+async fn keep_open(cluster: Arc<Cluster>, node: NodeId, view: u64) {
     loop {
         sleep(KEEP_EVERY).await;
         // The next read of the backup reports a failure.
-        join_all(
-            nodes.iter().map(|node| cluster.call(*node, ReadView { view, ..ReadView::default() })),
-        )
-        .await;
+        drop(cluster.call(node, ReadView { view, ..ReadView::default() }).await);
     }
 }
 
-impl Drop for HubView {
+impl Drop for RemoteView {
     fn drop(&mut self) {
         self.keeper.abort();
     }
 }
 
-impl StateView for HubView {
+impl StateView for RemoteView {
     fn get(&self, area: Area, key: &[u8]) -> Result<Option<Vec<u8>>, StorageError> {
         let mut found = None;
         self.scan(area, key, &[key, &[0]].concat(), &mut |_, value| {
@@ -212,10 +265,6 @@ impl StateView for HubView {
         keys: Range<&[u8]>,
         visit: Visit<'_>,
     ) -> Result<(), StorageError> {
-        let Some(node) = backup::partition_of(keys.start).and_then(|id| self.remote.get(&id))
-        else {
-            return self.local.scan_in(direction, area, keys, visit);
-        };
         if !matches!(direction, Direction::Forward) {
             return Err(StorageError::Engine {
                 message: "a backup reads only forward".into(),
@@ -223,11 +272,16 @@ impl StateView for HubView {
             });
         }
         let [from, to] = [keys.start, keys.end].map(Bytes::copy_from_slice);
-        let mut call = ReadView { view: self.id, of_events: area == Area::Events, from, to };
+        let of_events = area == Area::Events;
+        let mut call = ReadView { view: self.id, of_events, from, to, accepts_damage: true };
         loop {
-            let ViewRows { rows, next } = self.read_remote(*node, &call)?;
-            let flow = rows.iter().try_for_each(|(key, value)| visit(key, value));
-            let Some(next) = next.filter(|_| flow.is_continue()) else { return Ok(()) };
+            let ViewRows { rows, next, damage } = self.read(&call)?;
+            if rows.iter().try_for_each(|(key, value)| visit(key, value)).is_break() {
+                return Ok(());
+            } else if let Some(reason) = damage {
+                return Err(StorageError::Damaged(format!("node {}: {reason}", self.node)));
+            }
+            let Some(next) = next else { return Ok(()) };
             call.from = next;
         }
     }

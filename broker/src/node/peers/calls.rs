@@ -237,6 +237,8 @@ messages! {
         2 of_events: bool,
         3 from: Bytes,
         4 to: Bytes,
+        /// The caller understands [`ViewRows::damage`]. Version 0.2 ignores this, and answers with an error.
+        5 accepts_damage: bool,
     }
 
     /// The reply to [`ReadView`].
@@ -244,6 +246,8 @@ messages! {
         1 rows: Vec<(Bytes, Bytes)>,
         /// The key at which to continue.
         2 next: Option<Bytes>,
+        /// Why the row after the last one cannot be read.
+        3 damage: Option<String>,
     }
 
     /// Asks a node for the newest entries of its device log: all problems, unless a field selects others.

@@ -8,6 +8,7 @@ mod jobs;
 mod notices;
 mod positions;
 mod registry;
+mod salvage;
 mod schema;
 mod splits;
 mod twins;
