@@ -13,7 +13,7 @@ message!(HubInfo { 1 name, 2 entity, 3 partitions, 4 created });
 message!(PartitionLayout { 1 first, 2 active, 3 first_terms, 4 doubling });
 message!(Doubling { 1 phase, 2 started, 3 is_forced, 4 unread, 5 failure });
 names!(DoublingPhase { 1 Creating, 2 Waiting, 3 Splitting });
-message!(UnreadPartitions { 1 endpoint, 2 consumer_group, 3 partitions });
+message!(UnreadPartitions { 1 endpoint, 2 consumer_group, 3 partitions, 4 receivers });
 message!(Split { 1 parent, 2 modulus });
 
 through!(PartitionId, u32, |partition| partition.group().0, |group| Ok(GroupId(group).partition()));

@@ -85,6 +85,9 @@ pub struct UnreadPartitions {
     /// In lower case.
     pub consumer_group: String,
     pub partitions: Vec<PartitionId>,
+    /// The number of receivers that each of these needs, for the next system leader. Empty before version 0.3.
+    #[serde(skip)]
+    pub receivers: Vec<u32>,
 }
 
 /// The split of one partition.

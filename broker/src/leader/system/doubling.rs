@@ -15,6 +15,7 @@ use ironhub_domain::partition::{
     Doubling, DoublingPhase, PartitionLayout, Split, UnreadPartitions,
 };
 use ironhub_domain::registry::{IfMatch, PutMode};
+use ironhub_domain::version::ClusterVersion;
 use tokio::time::{sleep, timeout};
 
 use super::{SystemRecords, stored_settings};
@@ -128,8 +129,11 @@ impl SystemRecords<'_> {
                 return Ok(());
             };
             let (reading, is_certain) = self.list_readers().await?;
-            let unread =
+            let mut unread =
                 consumers.find_unread(&doubling.unread, &reading, layout.active, Instant::now());
+            if self.leader.cluster_version() < ClusterVersion::V0_3 {
+                unread.iter_mut().for_each(|unread| unread.receivers.clear());
+            }
             if !unread.is_empty() {
                 complete_since = Instant::now();
             }
@@ -270,8 +274,12 @@ impl Consumers {
         parents: u32,
         now: Instant,
     ) -> Vec<UnreadPartitions> {
-        for UnreadPartitions { endpoint, consumer_group, partitions } in stored.iter().cloned() {
-            let needed = partitions.into_iter().map(|id| (id, Need { receivers: 1, seen: now }));
+        for UnreadPartitions { endpoint, consumer_group, partitions, receivers } in
+            stored.iter().cloned()
+        {
+            let counts = receivers.into_iter().chain(std::iter::repeat(1));
+            let needed =
+                partitions.into_iter().zip(counts.map(|receivers| Need { receivers, seen: now }));
             self.0.entry((endpoint, consumer_group)).or_insert((needed.collect(), now));
         }
         for (key, partitions) in reading {
@@ -289,10 +297,13 @@ impl Consumers {
             let unread = needed.iter().filter(|(child, need)| {
                 reading.get(key).and_then(|read| read.get(child)) < Some(&need.receivers(now))
             });
+            let (partitions, receivers) =
+                unread.map(|(child, need)| (*child, need.receivers(now))).unzip();
             UnreadPartitions {
                 endpoint: key.0.clone(),
                 consumer_group: key.1.clone(),
-                partitions: unread.map(|(child, _)| *child).collect(),
+                partitions,
+                receivers,
             }
         });
         all.filter(|unread| !unread.partitions.is_empty()).collect()
@@ -341,6 +352,19 @@ mod tests {
             (10, &[0, 0, 4, 4], &[]),
         ]);
         check(&[(0, &[0, 0, 4], &[4]), (59, &[0, 4], &[4]), (60, &[0, 4], &[])]);
+    }
+
+    #[test]
+    fn the_next_system_leader_also_waits_for_a_program_that_restarts() {
+        let find_unread = |stored: &[UnreadPartitions], of_parent, of_child| {
+            let read = [(PartitionId::Device(0), of_parent), (PartitionId::Device(4), of_child)];
+            let reading = Readers::from([(ReaderKey::default(), read.into())]);
+            Consumers::default().find_unread(stored, &reading, 4, Instant::now())
+        };
+        let stored = find_unread(&[], 2, 1);
+        assert_eq!(stored[0].partitions, [PartitionId::Device(4)]);
+        assert_eq!(find_unread(&stored, 1, 1), stored);
+        assert_eq!(find_unread(&stored, 2, 2), []);
     }
 
     #[test]
