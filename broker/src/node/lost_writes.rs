@@ -18,6 +18,7 @@ use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::ids::{GroupId, PartitionId};
 use ironhub_domain::loss::{LossKind, LossReport};
 use ironhub_domain::partition::RestoreTime;
+use ironhub_domain::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
@@ -123,7 +124,18 @@ pub(super) async fn complete_jumps(
     for mut note in LossNote::list(dir)?.into_iter().filter(|note| note.must_jump) {
         note.partitions = replay(node_file, log, store, &note.partitions).await?;
         for partition in &note.partitions {
-            if let Err(error) = skip_lost_numbers(&**store, *partition) {
+            let result = skip_lost_numbers(&**store, *partition).and_then(|()| {
+                if node_file.version >= ClusterVersion::V0_3 {
+                    store.write(&backup::request_group_reviews(
+                        &**store,
+                        *partition,
+                        &note.partitions,
+                    )?)?;
+                }
+                Ok(())
+            });
+            store.flush()?;
+            if let Err(error) = result {
                 anyhow::ensure!(matches!(error, StorageError::Damaged(_)), error);
                 tracing::error!(%partition, %error, "not all numbers of this partition have jumped");
             }
@@ -195,8 +207,7 @@ pub(super) async fn wait_for_replay(
 /// because each new replica begins with a snapshot.
 fn skip_lost_numbers(store: &dyn StateStore, partition: PartitionId) -> Result<(), StorageError> {
     let time = RestoreTime(clock::wall());
-    backup::skip_lost_numbers(&*store.view()?, &[partition], time, &mut |rows| store.write(rows))?;
-    store.flush()
+    backup::skip_lost_numbers(&*store.view()?, &[partition], time, &mut |rows| store.write(rows))
 }
 
 /// Makes problems of the notes, and deletes them.

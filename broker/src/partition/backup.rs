@@ -200,6 +200,21 @@ fn raise_shard(
     Ok(vec![put(key, &TopicRow::Counters(counters))])
 }
 
+/// The changes with which a partition that is one of `recovered` lets shared groups and their members agree again. Its numbers must
+/// have jumped.
+pub(crate) fn request_group_reviews(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    recovered: &[PartitionId],
+) -> Result<Vec<Change>, StorageError> {
+    let key = keys::topics::row(partition, ShardCounters::KEY);
+    let Some(TopicRow::Counters(mut counters)) = store.read(&key)? else { return Ok(Vec::new()) };
+    let Some((layout, _)) = records::layout(store)? else { return Ok(Vec::new()) };
+    let (serial, row) = counters.request_reviews(partition, recovered, &layout);
+    let row = put(keys::topics::row(partition, serial), &row);
+    Ok(vec![row, put(key, &TopicRow::Counters(counters))])
+}
+
 /// The subscriptions can be newer than the routes, so each partition gets all messages until it has compared them.
 fn reset_routes(view: &dyn StateView, time: RestoreTime) -> Result<Vec<Change>, StorageError> {
     let states = keys::all_of(SYSTEM, keys::kind::TOPIC_ROUTE_STATE);

@@ -46,8 +46,9 @@ message!(Envelope { 1 serial, 2 to, 3 content, 4 lane });
 choice!(EnvelopeContent {
     1 Published { 1 message, 2 owner }, 2 Join { 1 filter, 2 member, 3 connection, 4 window, 5 owner }, 3 Leave { 1 filter, 2 member },
     4 Assign { 1 session, 2 connection, 3 lock, 4 message }, 5 Settle(..lock),
-    6 Return { 1 group, 2 message }
+    6 Return { 1 group, 2 message }, 7 Review(..review), 8 Probe { 1 filter, 2 member }
 });
+message!(GroupReview { 1 partition, 2 modulus, 3 session, 4 member });
 message!(MemberAddress { 1 place, 2 session, 3 subscription });
 message!(GroupLock { 1 place, 2 group, 3 message, 4 subscription });
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{Serial, TopicMessage};
+use crate::ids::PartitionId;
 use crate::partition::KeyHash;
 
 #[derive(Clone, Debug)]
@@ -42,6 +43,21 @@ pub enum EnvelopeContent {
     Settle(GroupLock),
     /// To a group: a former member has settled this message, but its session has ended without an acknowledgement.
     Return { group: Serial, message: Arc<TopicMessage> },
+    /// To a shard: a partition has lost writes. Since version 0.3.
+    Review(GroupReview),
+    /// To a member, in a review. If it does not exist, its shard answers with `Leave`. Since version 0.3.
+    Probe { filter: String, member: MemberAddress },
+}
+
+/// The comparison of groups and members of which at least one is in a partition that has lost writes.
+#[derive(Clone, Copy, Debug)]
+pub struct GroupReview {
+    pub partition: PartitionId,
+    /// Of that partition.
+    pub modulus: u32,
+    /// The session at which the receiver continues, and its first member that is left if it is a group.
+    pub session: Serial,
+    pub member: Serial,
 }
 
 /// The hash of the owner of a sender. Envelopes keep their order only within a lane, so that one with many receivers does not hold up
@@ -62,8 +78,8 @@ impl EnvelopeContent {
             Self::Published { message, owner, .. } => message.size() + owner.len(),
             Self::Assign { message, .. } | Self::Return { message, .. } => message.size(),
             Self::Join { filter, owner, .. } => filter.len() + owner.len(),
-            Self::Leave { filter, .. } => filter.len(),
-            Self::Settle(_) => 0,
+            Self::Leave { filter, .. } | Self::Probe { filter, .. } => filter.len(),
+            Self::Settle(_) | Self::Review(_) => 0,
         }
     }
 }

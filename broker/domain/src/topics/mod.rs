@@ -20,7 +20,7 @@ mod view;
 
 pub use account::{Account, Owner, PasswordHash, SessionKey};
 pub use connection::{Completion, ConnectionState};
-pub use envelope::{Envelope, EnvelopeContent, GroupLock, Lane, MemberAddress};
+pub use envelope::{Envelope, EnvelopeContent, GroupLock, GroupReview, Lane, MemberAddress};
 pub use limits::TopicSettings;
 pub use message::{DropReason, Qos, Serial, TopicMessage, Will};
 pub use protocol::{

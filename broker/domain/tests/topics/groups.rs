@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ironhub_domain::ids::PartitionId;
+use ironhub_domain::partition::{KeyHash, PartitionLayout};
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
@@ -213,4 +215,36 @@ fn a_message_with_qos_0_that_is_lost_with_its_member_is_counted() {
     assert!(hub.publish("t", 1, 0));
     hub.reload();
     assert_eq!(hub.drops, BTreeMap::from([(DropReason::Offline, 1)]));
+}
+
+#[test]
+fn a_review_takes_the_messages_back_from_any_number_of_lost_members() {
+    let mut hub = SingleShard::new();
+    let member = hub.add_subscriber(login("a", "member"), FILTER);
+    hub.disconnect(member);
+    assert!((0..50).all(|number| hub.publish("t", number, 0)));
+    hub.wait(2);
+    let rows = &mut hub.disk.rows;
+    let group = rows.values().find_map(|row| match row {
+        TopicRow::Member(record) => Some(record.group),
+        _ => None,
+    });
+    let Some(TopicRow::Counters(mut counters)) = rows.remove(&ShardCounters::KEY) else { panic!() };
+    // More than one turn can probe.
+    for _ in 0..3000 {
+        counters.last.0 += 1;
+        let lost = counters.last;
+        let address = MemberAddress { place: KeyHash(0), session: lost, subscription: lost };
+        let record = MemberRecord { group: group.unwrap(), address, connection: lost, window: 1 };
+        rows.insert(lost, TopicRow::Member(record));
+    }
+    let partition = PartitionId::Device(0);
+    let (key, row) = counters.request_reviews(partition, &[partition], &PartitionLayout::new(1));
+    rows.extend([(key, row), (ShardCounters::KEY, TopicRow::Counters(counters))]);
+    hub.reload();
+    let member = hub.connect(login("a", "member"));
+    let mut received = hub.receive(member);
+    received.sort_unstable();
+    assert!(received.into_iter().eq(0..50));
+    assert_eq!(hub.disk.rows.values().filter(|row| matches!(row, TopicRow::Member(_))).count(), 1);
 }

@@ -80,6 +80,11 @@ impl Members {
         self.online
     }
 
+    /// The members whose serial is at least `first`.
+    pub(super) fn list_from(&self, first: Serial) -> impl Iterator<Item = (Serial, MemberAddress)> {
+        self.all.range(first..).map(|(serial, member)| (*serial, member.record.address))
+    }
+
     pub(super) fn insert(&mut self, serial: Serial, record: MemberRecord) {
         self.all.insert(serial, Member { record, sizes: BTreeMap::new(), bytes: 0, period: None });
         self.by_address.insert(record.address, serial);
@@ -185,7 +190,7 @@ impl Members {
     }
 }
 
-fn group_key(filter: &str) -> SessionKey {
+pub(super) fn group_key(filter: &str) -> SessionKey {
     SessionKey { owner: Owner::Group, client_id: filter.into() }
 }
 

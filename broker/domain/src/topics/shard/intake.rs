@@ -171,6 +171,8 @@ impl TopicShard {
             }
             EnvelopeContent::Settle(lock) => self.take_settlement(lock),
             EnvelopeContent::Return { group, message } => self.take_return(group, message),
+            EnvelopeContent::Review(review) => self.review_groups(review, to),
+            EnvelopeContent::Probe { filter, member } => self.take_probe(filter, member, lane),
         }
         let cost = self.context.changes.cost.saturating_sub(uncounted) + later_cost;
         *self.incoming[0].costs.entry(lane).or_default() += cost;

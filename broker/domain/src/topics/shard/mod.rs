@@ -11,6 +11,7 @@
 //! | `expiry` | messages that may have expired during a stop of the hub |
 //! | `quota`, `throttle`, `turns`, `allowance` | the limits of each owner, and its share of the work |
 //! | `group`, `retained` | shared subscriptions; retained messages for new subscriptions |
+//! | `recovery` | groups and their members after a partition has lost writes |
 
 mod allowance;
 mod changes;
@@ -27,6 +28,7 @@ mod operations;
 mod outbox;
 mod queue;
 mod quota;
+mod recovery;
 mod retained;
 mod route_set;
 mod session;

@@ -1,0 +1,36 @@
+"""Shared groups after `ironhub cluster recover --partition` with an old copy."""
+
+from chosen_nodes import ChosenNodesHub
+from topic_site import Site, numbers_of
+from waiting import until
+
+HUB = ChosenNodesHub
+HUB_PARTITIONS = 2
+
+
+def test_groups_lose_their_lost_members_and_lost_groups_return(hub):
+    site, stale = Site(hub), hub.nodes[2]
+    writer = site.connect("writer", node=1)
+    # The old copy knows that free topics are in use.
+    writer.subscribe("first").publish("first", "end")
+    writer.read_until()
+    stale.stop()
+    for partition in range(HUB_PARTITIONS + 1):
+        hub.until_led(partition, [1, 2])
+    members = {f"member-{number}": site.connect(f"member-{number}", node=1) for number in range(12)}
+    partitions = {name: site.sessions()[name]["partition"] for name in members}
+    survivor = next(name for name in members if partitions[name] != partitions["member-0"])
+    # Some of these groups are in each partition.
+    topics = [f"topic-{number}" for number in range(8)]
+    for name in ("member-0", survivor):
+        members[name].subscribe(*(f"$share/g/{topic}" for topic in topics))
+
+    arguments = ["--data-dir", stale.data, "--partition", partitions["member-0"], "--force", "--yes"]
+    result = hub.at(1).run("cluster", "recover", *arguments)
+    assert result.returncode == 0, result
+    hub.start()
+    until(lambda: "member-0" not in site.sessions(), "the recovered copy leads")
+    site.until_distributed()
+    writer = site.connect(node=1)
+    writer.publish_all([(topics[number % 8], number) for number in range(32)])
+    assert sorted(numbers_of(members[survivor].next() for _ in range(32))) == list(range(32))
