@@ -27,7 +27,7 @@ const WATCHED_BYTES_MAX: usize = 1 << 20;
 pub(super) enum Taken {
     Valid(Entry, Arc<TopicMessage>),
     Dropped,
-    /// It still waits, or there is none.
+    /// The message is held back, or the queue is empty.
     Nothing,
 }
 
