@@ -2,9 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::try_join_all;
+use futures_util::future::join_all;
 use ironhub_api::replies::changes::HubChange;
-use ironhub_domain::HubError;
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::version::ClusterVersion;
 use parking_lot::Mutex;
@@ -43,11 +42,11 @@ impl Router {
         pattern: &HubChange,
         ids: &[String],
         may_share: bool,
-    ) -> impl Future<Output = Result<(), HubError>> + use<> {
+    ) -> impl Future<Output = ()> + use<> {
         let has_list = self.leader.cluster_version() >= ClusterVersion::V0_2;
         let parts = ids.chunks(IDS_MAX).filter(|_| has_list);
         let writes = Vec::from_iter(parts.map(|ids| self.add_ids(pattern, ids, may_share)));
-        async { try_join_all(writes).await.map(drop) }
+        async { drop(join_all(writes).await) }
     }
 
     fn add_ids(
@@ -55,7 +54,7 @@ impl Router {
         pattern: &HubChange,
         ids: &[String],
         may_share: bool,
-    ) -> impl Future<Output = Result<(), HubError>> + use<> {
+    ) -> impl Future<Output = ()> + use<> {
         let mut open = self.open_changes.lock();
         open.retain(|change| change.opened.elapsed() < COLLECT_TIME && change.ids.len() < IDS_MAX);
         let shared = open.iter_mut().find(|change| {

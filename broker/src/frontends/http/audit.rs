@@ -11,7 +11,6 @@ use std::net::SocketAddr;
 use http::request::Parts;
 use hyper::header::{HeaderName, HeaderValue};
 use ironhub_api::replies::changes::{ChangeKind, HubChange};
-use ironhub_domain::HubError;
 use ironhub_domain::console::Person;
 use ironhub_domain::registry::PutMode;
 use tracing::{debug, info};
@@ -87,20 +86,19 @@ impl Entry {
         })
     }
 
-    /// Fails if a change has succeeded, but is not in the list of changes. The client must not get `reply` then.
-    pub(super) async fn log(self, reply: &mut Reply, router: &Router) -> Result<(), HubError> {
+    /// After a success, it waits for the entry in the list of changes.
+    pub(super) async fn log(self, reply: &mut Reply, router: &Router) {
         let status = reply.status().as_u16();
         let sentence = match reply.headers_mut().remove(SENTENCE) {
             Some(sentence) if sentence.is_empty() => {
-                self.write("", Outcome::Unchanged, status);
-                return Ok(());
+                return self.write("", Outcome::Unchanged, status);
             }
             Some(sentence) => String::from_utf8_lossy(sentence.as_bytes()).into_owned(),
             None => self.sentence.to_owned(),
         };
         let outcome = match status {
             // Commands check like this whether a name is free.
-            404 if self.subject == Subject::Keys => return Ok(()),
+            404 if self.subject == Subject::Keys => return,
             ..400 => Outcome::Done,
             400..500 => Outcome::Refused,
             _ => Outcome::Unknown,
@@ -125,9 +123,8 @@ impl Entry {
                 stored = (outcome == Outcome::Done).then_some(write);
             }
         }
-        match stored {
-            Some(stored) => stored.await,
-            None => Ok(()),
+        if let Some(stored) = stored {
+            stored.await;
         }
     }
 

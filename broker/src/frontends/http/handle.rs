@@ -93,12 +93,10 @@ where
         body::discard(body).await;
     }
     let mut reply = outcome.unwrap_or_else(|error| refuse(&error, of_provisioning));
-    if let Some(entry) = audited
-        && let Err(error) = Box::pin(entry.log(&mut reply, &context.router)).await
-    {
-        reply = refuse(&error.into(), of_provisioning);
-    }
     count_response(label, reply.status().as_u16());
+    if let Some(entry) = audited {
+        Box::pin(entry.log(&mut reply, &context.router)).await;
+    }
     if is_of_console {
         ironhub_console::protect(reply.headers_mut());
     }

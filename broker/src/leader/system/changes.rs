@@ -34,7 +34,7 @@ const DELETIONS_AT_ONCE: usize = 64;
 const SEARCH_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Time for which a request waits for its entry. It outlasts an election.
-const WAIT_MAX: Duration = Duration::from_secs(15);
+const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// A failed write is repeated for five minutes.
 const RETRIES: ExponentialBuilder = ExponentialBuilder::new()
@@ -65,16 +65,13 @@ impl ChangeEntry {
         self.newest.send_modify(|newest| *newest = (newest.0 + 1, change));
     }
 
-    /// Resolves when the present content is stored, or with `OutcomeUnknown` if that takes too long. It does not wait for
-    /// space on a full disk, because the requests that free it must succeed.
-    pub(crate) fn wait(&self) -> impl Future<Output = Result<(), HubError>> + use<> {
+    /// Resolves when the present content is stored, or after [`WAIT_MAX`]: the change has taken effect, so an error would only make
+    /// its client repeat it. It does not wait for space on a full disk, because the requests that free it must be quick.
+    pub(crate) fn wait(&self) -> impl Future<Output = ()> + use<> {
         let (revision, mut progress) = (self.newest.borrow().0, self.progress.clone());
         async move {
             let stored = progress.wait_for(|now| now.stored >= revision || now.is_disk_full);
-            match tokio::time::timeout(WAIT_MAX, stored).await {
-                Ok(Ok(_)) => Ok(()),
-                Ok(Err(_)) | Err(_) => Err(HubError::OutcomeUnknown),
-            }
+            let _ = tokio::time::timeout(WAIT_MAX, stored).await;
         }
     }
 }
@@ -83,7 +80,7 @@ impl Leader {
     /// Adds a change by the hub itself to the list. Usually returns when it is stored.
     pub(crate) async fn record_change(&self, change: HubChange) {
         if self.cluster_version() >= ClusterVersion::V0_2 {
-            let _ = self.open_change(change).wait().await;
+            self.open_change(change).wait().await;
         }
     }
 
