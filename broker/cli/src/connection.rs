@@ -66,7 +66,8 @@ pub enum ConnectionError {
     #[error(
         "no hub found: {} does not exist. Run `ironhub serve` in this directory, or select a hub with \
          --data-dir DIR (on this machine), --connection-string STRING, the variable \
-         {SERVICE_VARIABLE} or --profile NAME", path.display()
+         {SERVICE_VARIABLE} or --profile NAME. A node of a new cluster writes this file when the others \
+         have joined", path.display()
     )]
     NotFound {
         /// The missing file.

@@ -19,10 +19,12 @@ use crate::node::backup::format::{ENTRY_BYTES_MAX, PartReader};
 
 /// A backup starts again when another node takes the lead.
 const ATTEMPTS_MAX: u32 = 3;
+/// The ending of an incomplete backup whose file name is taken.
+const INCOMPLETE: &str = ".incomplete";
 
 pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
     let rest = args.connection.rest().map_err(CommandError::from)?;
-    let target = Location::parse(&args.target, &args.shared, runtime)?;
+    let mut target = Location::parse(&args.target, &args.shared, runtime)?;
     if args.keep.is_some() && target.name.is_some() {
         return Err(usage("--keep needs a directory, bucket or container; end its name with /"));
     }
@@ -41,6 +43,10 @@ pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
         let stored = download.store(&mut backup, &recipients, &target, &name);
         report(&backup, &stored, runtime);
         match stored {
+            Err(error) if error.is::<WouldReplace>() => {
+                eprintln!("warning: {error}; starting again, with the ending {INCOMPLETE}");
+                target.name = Some(name + INCOMPLETE);
+            }
             Err(error) if download.has_ended && attempt < ATTEMPTS_MAX && !target.is_stream() => {
                 eprintln!("warning: {error:#}; starting again");
                 attempt += 1;
@@ -62,6 +68,11 @@ pub(super) fn run(args: &CreateArgs, runtime: &Runtime) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+/// The earlier backup may be the only one that has the missing data.
+#[derive(Debug, thiserror::Error)]
+#[error("the backup is incomplete, so it does not replace the earlier one")]
+struct WouldReplace;
 
 /// Tells the hub how a backup has ended.
 fn report(backup: &BackupReader, stored: &anyhow::Result<Summary>, runtime: &Runtime) {
@@ -126,6 +137,9 @@ impl<'a> Download<'a> {
         let mut verifier = Verifier::new(Box::new(parts), path, "backing up")?;
         while verifier.read()?.is_some() {}
         let summary = verifier.finish();
+        if !summary.is_complete() && !name.ends_with(INCOMPLETE) && target.may_exist() {
+            return Err(WouldReplace.into());
+        }
         file.finish().context(writing)?;
         Ok(summary)
     }

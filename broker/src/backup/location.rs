@@ -73,6 +73,12 @@ impl Location {
         self.name.as_deref() == Some(STREAM)
     }
 
+    /// Whether it names a file that exists, or that cannot be looked up.
+    pub(super) fn may_exist(&self) -> bool {
+        let name = self.name.as_ref().filter(|_| !self.is_stream());
+        name.is_some_and(|name| self.folder.list().map_or(true, |names| names.contains(name)))
+    }
+
     /// The named file, or the newest backup of each hub in the folder.
     pub(super) fn find_sources(&self) -> anyhow::Result<Vec<String>> {
         match &self.name {

@@ -168,7 +168,13 @@ fn try_run(command: &Command) -> anyhow::Result<()> {
         Command::Verify(args) => {
             let mut backup = open(args, &runtime, "verifying")?;
             while backup.read()?.is_some() {}
-            print_result(&backup.finish(), "verified", args.shared.json)
+            let summary = backup.finish();
+            print_result(&summary, "verified", args.shared.json)?;
+            anyhow::ensure!(
+                summary.is_complete(),
+                "the backup can be restored, but lacks the data named above"
+            );
+            Ok(())
         }
         Command::Restore(args) => restore(args, &runtime),
     }

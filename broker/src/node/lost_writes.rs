@@ -1,5 +1,5 @@
-//! Acknowledged writes that this node knows to be gone: the only log has lost its end, the operator has recovered a copy, or a
-//! replica has had another history than its partition.
+//! Acknowledged writes that this node knows to be gone: the only log has lost its end, the operator has recovered a copy or
+//! restored an incomplete backup, or a replica has had another history than its partition.
 //!
 //! A *note* in `DIR/lost-writes` comes first, before anything erases the evidence. A start that finds one lets the numbers of its
 //! partitions jump, unless that is done. The note is deleted when the hub has stored the [loss](ironhub_domain::loss).
@@ -37,6 +37,7 @@ pub(super) enum LossCause {
     LogEnd,
     Recovery,
     Divergence,
+    IncompleteBackup,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -62,8 +63,9 @@ impl LossNote {
         }
         fs::create_dir_all(dir.join(DIRECTORY))?;
         fs::File::open(dir)?.sync_all()?;
-        // After a divergence, the other replicas have long used the numbers again.
-        Self { cause, time, partitions, must_jump: cause != LossCause::Divergence }.write(dir)
+        // After a divergence, the other replicas have long used the numbers again. A restore lets them jump itself.
+        let must_jump = matches!(cause, LossCause::LogEnd | LossCause::Recovery);
+        Self { cause, time, partitions, must_jump }.write(dir)
     }
 
     fn path(dir: &Path, time: u64) -> PathBuf {
@@ -106,6 +108,11 @@ impl LossNote {
                 format!("partition {names}"),
                 format!("A node has returned with an old disk, and partition {names} has lost acknowledged writes"),
                 format!("{repeat} Let consumers read again from the time of the old disk, because numbers were issued twice."),
+            ),
+            LossCause::IncompleteBackup => (
+                "backup".to_owned(),
+                "The hub was restored from a backup that lacks files, events or messages".to_owned(),
+                "`ironhub backup verify` names them.".to_owned(),
             ),
         };
         // The clock may have been set back since an earlier loss, so each note is a source of its own.

@@ -50,6 +50,7 @@ def test_numbers_jump_and_a_problem_stays_if_the_log_has_lost_its_end(single, da
         {"truncated": older[:end], "zeroed": older[: end + 9].ljust(len(older), b"\0"), "older": older}[damage]
     )
     single.start()
+    assert list_losses(single), "the first status has it"
     eventhub.send(device, 1)
     *kept, new = read_sequences(single)
     assert kept == list(range(5)) and new > 25
@@ -138,6 +139,25 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     backup(restored, "restore", tmp_path / "hub.backup")
     eventhub.send(restored.start().device("other"), 1)
     assert read_sequences(restored)[:-1] == found[:-1]
+
+
+def test_an_incomplete_backup_replaces_no_other_and_is_a_loss_after_its_restore(single, hubs, tmp_path):
+    eventhub.send(single.device("sensor"), 20)
+    complete, incomplete = tmp_path / "hub.backup", tmp_path / "hub.backup.incomplete"
+    backup(single, "create", complete)
+    content = complete.read_bytes()
+    single.stop()
+    next((single.data / "events").glob("*.events")).unlink()
+    single.start()
+    for _ in range(2):
+        assert str(incomplete) in backup(single, "create", complete, expect=1).stdout
+    assert complete.read_bytes() == content
+    backup(single, "verify", complete)
+    assert "lacks" in backup(single, "verify", incomplete, expect=1).stderr
+    single.stop()
+    restored = hubs(OneNodeHub, "restored")
+    backup(restored, "restore", incomplete)
+    assert "backup" in [loss["subject"] for loss in list_losses(restored.start())]
 
 
 # RocksDB notices some damage when it opens the database, and other damage at the first read.

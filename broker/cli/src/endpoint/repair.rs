@@ -153,10 +153,12 @@ pub(super) async fn run(command: &RepairCommand) -> Result<(), CommandError> {
                 text: contains.as_deref(),
                 ..MessageFilter::default()
             };
-            DEAD_LETTERS.print(
-                &message::find(&endpoint.connection.rest()?, filter, None, *limit).await?,
-                *json,
-            )
+            let found = message::find(&endpoint.connection.rest()?, filter, None, *limit).await?;
+            DEAD_LETTERS.print(&found, *json)?;
+            if found.len() == *limit {
+                eprintln!("note: these are the newest {limit}; --limit shows more");
+            }
+            Ok(())
         }
         RepairCommand::Redeliver(args) => redeliver(args).await,
         RepairCommand::Discard { args, confirmation } => {

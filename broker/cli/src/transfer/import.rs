@@ -104,13 +104,16 @@ pub async fn import(args: &ImportArgs) -> Result<(), CommandError> {
 }
 
 fn describe_effect(args: &ImportArgs) -> Effect {
+    const ENABLES: &str = "A line with the status enabled lets a disabled device back in.";
     if args.dry_run {
         return Ok(None);
     }
     // A pipe can be read only once.
     let Some(file) = args.file.as_deref().filter(|file| file.is_file()) else {
         let lines = if args.replace { "that it names" } else { "whose lines have an importMode" };
-        return Ok(Some(format!("The import updates or deletes the existing devices {lines}.")));
+        return Ok(Some(format!(
+            "The import updates or deletes the existing devices {lines}. {ENABLES}"
+        )));
     };
     let mut deleted = 0;
     let mut replaced = 0;
@@ -125,7 +128,7 @@ fn describe_effect(args: &ImportArgs) -> Effect {
     }
     Ok((deleted + replaced > 0).then(|| {
         let [deleted, replaced] = [deleted, replaced].map(|number| count(number, "line"));
-        format!("The file deletes a device or module in {deleted}, and can overwrite its keys or twin in {replaced}.")
+        format!("The file deletes a device or module in {deleted}, and can overwrite its keys or twin in {replaced}. {ENABLES}")
     }))
 }
 

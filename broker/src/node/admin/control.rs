@@ -28,13 +28,15 @@ use crate::node::members::upgrade;
 use crate::node::peers::calls::{CompareReplicas, SetDraining, TransferLeader};
 use crate::node::replicas::files;
 use crate::node::replicas::survey::Survey;
-use crate::node::{backup, internal_error, refuse};
+use crate::node::{backup, internal_error, lost_writes, refuse};
 
 /// Time for the response before the system partition moves to another node.
 const RESPONSE_TIME: Duration = Duration::from_millis(100);
 /// Time for which a transfer waits for a leader and for its successor. A leader that has just taken over knows none yet.
 const SUCCESSOR_TIME: Duration = Duration::from_secs(2);
 const SUCCESSOR_CHECK: Duration = Duration::from_millis(100);
+/// Time for which a status waits until the losses of this node are stored.
+const RECORD_TIME: Duration = Duration::from_secs(2);
 
 /// The nodes of the hub, for the HTTPS frontend.
 pub(crate) struct Control(pub(crate) Arc<Cluster>);
@@ -86,6 +88,9 @@ impl ClusterControl for Control {
     }
 
     async fn read_monitoring(&self) -> Result<Monitoring, HubError> {
+        // A status just after the start must have the losses that the start has found. After a failure, the node tries again.
+        let record = lost_writes::record(&self.0);
+        let _ = tokio::time::timeout(RECORD_TIME, record).await;
         monitor::read_status(&self.0).await
     }
 

@@ -31,7 +31,7 @@ use super::format::{BackupEntry, Header};
 use crate::blob::files::restore_file;
 use crate::node::keys::shared_files::SharedFiles;
 use crate::node::keys::{secrets, shared_files};
-use crate::node::lost_writes;
+use crate::node::lost_writes::{self, LossCause, LossNote};
 use crate::node::members::identity::{NODE_FILE, NodeFile};
 use crate::node::members::membership::{Membership, store_membership};
 use crate::node::members::removal;
@@ -63,6 +63,7 @@ pub(in crate::node) fn check_complete(dir: &Path) -> anyhow::Result<()> {
 pub struct Restore {
     header: Header,
     has_events: bool,
+    is_incomplete: bool,
     log: Arc<dyn LogStore>,
     store: Arc<dyn StateStore>,
     /// Declared after the stores, so that it is deleted after they are closed.
@@ -114,7 +115,14 @@ impl Restore {
         remove_dir(&staging.new)?;
         fs::create_dir(&staging.new)?;
         let (log, store) = storage::open(&staging.new)?;
-        Ok(Self { header: header.clone(), has_events: true, log, store, staging })
+        Ok(Self {
+            header: header.clone(),
+            has_events: true,
+            is_incomplete: false,
+            log,
+            store,
+            staging,
+        })
     }
 
     /// Leaves all event logs empty. Call it before the first entry.
@@ -132,7 +140,8 @@ impl Restore {
                     restore_file(&self.staging.new, part.id, &part.content)?;
                 }
             }
-            BackupEntry::Header(_) | BackupEntry::Missing(_) | BackupEntry::End => {}
+            BackupEntry::Missing(_) => self.is_incomplete = true,
+            BackupEntry::Header(_) | BackupEntry::End => {}
         }
         Ok(())
     }
@@ -170,6 +179,9 @@ impl Restore {
         )?;
         SharedFiles::load(&*self.store)?.write(new)?;
         secrets::write_authorities(new, &[Authority::generate()?])?;
+        if self.is_incomplete {
+            LossNote::create(new, LossCause::IncompleteBackup, Vec::new())?;
+        }
         self.create_replicas().await.context("starting the restored partitions")?;
         self.store.flush()?;
         let Self { log, store, staging, .. } = self;

@@ -60,12 +60,13 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let router = &call.context.router;
     let search =
         ChangeSearch { kind: Some(ChangeKind::Hub), max: CHANGES_MAX, ..ChangeSearch::default() };
-    let (monitoring, counts, destinations, changes, losses) = tokio::join!(
-        cluster(&call)?.read_monitoring(),
+    let cluster = cluster(&call)?;
+    let ((monitoring, losses), counts, destinations, changes) = tokio::join!(
+        // The first call stores the losses that only this node knows.
+        async { (cluster.read_monitoring().await, timeout(PART_TIME, losses::list(router)).await) },
         timeout(PART_TIME, router.call(CountRegistry {})),
         timeout(PART_TIME, list_destinations(router)),
         timeout(PART_TIME, router.call(ListChanges { search })),
-        timeout(PART_TIME, losses::list(router)),
     );
     let mut monitoring = monitoring?;
     let destinations = destinations.ok().and_then(Result::ok).map(|found| {
