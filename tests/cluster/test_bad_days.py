@@ -359,6 +359,15 @@ def test_node_with_writes_that_an_old_disk_has_undone_is_replaced_and_reported(c
     cluster.verify()
     assert {eventhub.body(event) for event in eventhub.of_device(eventhub.read_all(cluster), device.id)} == {b"new"}
 
+    def has_jumped():
+        assert send(device, b"later") == 204
+        last = eventhub.of_device(eventhub.read_all(cluster), device.id)[-1]
+        twin = cluster.registry.request("GET", f"/twins/{device.id}").json
+        return last["sequence"] > 1_000_000 and twin["properties"]["desired"]["$version"] > 1_000_000
+
+    until(has_jumped, "the numbers are above those of the lost history")
+    cluster.verify()
+
 
 def recover(machine, *options):
     """Runs `ironhub cluster recover` on the data of a stopped node."""

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ironhub_api::replies::Json;
-use ironhub_api::requests::losses::RecordLoss;
+use ironhub_api::requests::losses::{RecordLoss, SkipLostNumbers};
 use ironhub_cluster::log::LogStore;
 use ironhub_cluster::partition::{GroupStatus, NoPeers, Node, NodeConfig};
 use ironhub_cluster::storage::{StateStore, StorageError};
 use ironhub_domain::ids::{GroupId, PartitionId};
 use ironhub_domain::loss::{LossKind, LossReport};
 use ironhub_domain::partition::RestoreTime;
+use ironhub_domain::time::UnixMs;
 use ironhub_domain::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +64,7 @@ impl LossNote {
         }
         fs::create_dir_all(dir.join(DIRECTORY))?;
         fs::File::open(dir)?.sync_all()?;
-        // After a divergence, the other replicas have long used the numbers again. A restore lets them jump itself.
+        // After a divergence, the leaders let them jump; see `settle`. A restore does that itself.
         let must_jump = matches!(cause, LossCause::LogEnd | LossCause::Recovery);
         Self { cause, time, partitions, must_jump }.write(dir)
     }
@@ -217,13 +218,28 @@ fn skip_lost_numbers(store: &dyn StateStore, partition: PartitionId) -> Result<(
     backup::skip_lost_numbers(&*store.view()?, &[partition], time, &mut |rows| store.write(rows))
 }
 
-/// Makes problems of the notes, and deletes them.
-pub(super) async fn record(cluster: &Cluster) -> anyhow::Result<()> {
-    let dir = &cluster.config().data_dir;
-    for note in LossNote::list(dir)? {
+/// Makes problems of the notes, and returns them.
+pub(super) async fn record(cluster: &Cluster) -> anyhow::Result<Vec<LossNote>> {
+    let notes = LossNote::list(&cluster.config().data_dir)?;
+    for note in &notes {
         let report = Json(note.report());
         cluster.hub().link_entry.leader()?.call(RecordLoss { report }).await?;
-        fs::remove_file(LossNote::path(dir, note.time))?;
+    }
+    Ok(notes)
+}
+
+/// Records the notes and deletes them. Partitions that have continued with another history jump first.
+pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
+    for note in record(cluster).await? {
+        let time = UnixMs(note.time);
+        let diverged = note.partitions.iter().filter(|_| note.cause == LossCause::Divergence);
+        for &partition in diverged.filter(|partition| **partition != PartitionId::System) {
+            let (leader, mut after) = (cluster.hub().link_entry.leader()?, None);
+            while let Some(last) = leader.call(SkipLostNumbers { partition, time, after }).await? {
+                after = Some(last);
+            }
+        }
+        fs::remove_file(LossNote::path(&cluster.config().data_dir, note.time))?;
     }
     Ok(())
 }

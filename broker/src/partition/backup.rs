@@ -247,7 +247,7 @@ fn put<R: Record>(key: Key<R>, record: &R) -> Change {
     Change::Put(Area::Records, key.bytes, record.encode())
 }
 
-pub(super) fn read_event_logs(
+pub(crate) fn read_event_logs(
     view: &dyn StateView,
     partition: PartitionId,
 ) -> Result<BTreeMap<Stream, EventLog>, StorageError> {

@@ -1,6 +1,8 @@
 //! Requests about [losses](ironhub_domain::loss). Since version 0.3.
 
+use ironhub_domain::ids::{DeviceId, PartitionId};
 use ironhub_domain::loss::{Loss, LossReport};
+use ironhub_domain::time::UnixMs;
 
 use crate::Place;
 use crate::replies::Json;
@@ -14,4 +16,8 @@ request! {
 
     /// Dismisses a loss, and returns whether there was one with this id.
     402 DismissLoss { 1 id: String } -> bool, Change at |_| Place::Hub;
+
+    /// Lets the twins of some devices after `after` jump as after a restore, and at first also the event logs. Returns the next `after`.
+    403 SkipLostNumbers { 1 partition: PartitionId, 2 time: UnixMs, 3 after: Option<DeviceId> } -> Option<DeviceId>,
+        Repeatable at |request| Place::Partition(request.partition);
 }

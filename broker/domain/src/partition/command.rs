@@ -53,6 +53,16 @@ pub enum Command {
         stream: Stream,
         time: UnixMs,
     },
+    /// Lets the numbers of a log jump as after a restore at `time`. A repetition changes nothing. Since version 0.3.
+    SkipEventNumbers {
+        stream: Stream,
+        time: UnixMs,
+    },
+    /// The same for the versions and the ETag of a twin.
+    SkipTwinVersions {
+        identity: IdentityId,
+        time: UnixMs,
+    },
     /// Moves the cursor of a log: the position up to which its events were delivered to the endpoint.
     MoveCursor {
         stream: Stream,
@@ -225,6 +235,8 @@ fn dispatch<R: Records>(command: Command, records: &mut R) -> ApplyResult<R> {
             Ok(Outcome::Done)
         }
         Command::StartStream { stream, time } => Ok(streams::start(stream, time, records)),
+        Command::SkipEventNumbers { stream, time } => Ok(streams::skip(stream, time, records)),
+        Command::SkipTwinVersions { identity, time } => twins::skip(&identity, time, records),
         Command::MoveCursor { stream, sequence } => streams::move_cursor(stream, sequence, records),
         Command::PutHub(hub) => hub::put(&hub, records),
         Command::PutPolicies(policies) => hub::put_policies(&policies, records),

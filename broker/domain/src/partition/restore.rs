@@ -30,6 +30,11 @@ impl RestoreTime {
         self.raise(restored, SEQUENCES_PER_SECOND)
     }
 
+    /// Whether a sequence number or the counter of an ETag has not made this jump yet.
+    pub(super) fn is_above(self, counter: u64) -> bool {
+        counter < self.raise_sequence(0)
+    }
+
     pub(super) fn raise_offset(self, restored: u64) -> u64 {
         self.raise(restored, OFFSETS_PER_SECOND)
     }

@@ -59,7 +59,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         let only_copies = statuses.iter().filter(|(_, status)| is_only_copy(status));
         let damage = cluster.replicas().store().damaged_groups();
         damage.set_only_copies(only_copies.map(|(partition, _)| partition.group()).collect());
-        let mut result = lost_writes::record(&cluster).await;
+        let mut result = lost_writes::settle(&cluster).await;
         for rows in damage.list_skipped() {
             result = result.and(record(&cluster, rows, &mut recorded).await);
         }

@@ -28,6 +28,18 @@ pub(in crate::partition) fn start<R: Records>(
     Outcome::Done
 }
 
+pub(in crate::partition) fn skip<R: Records>(
+    stream: Stream,
+    time: UnixMs,
+    records: &mut R,
+) -> Outcome {
+    let (log, time) = (records.event_log(stream), RestoreTime(time));
+    if time.is_above(log.generation()) {
+        log.skip_lost_numbers(time);
+    }
+    Outcome::Done
+}
+
 /// The log of the built-in endpoint cannot be deleted.
 pub(in crate::partition) fn delete<R: Records>(stream: Stream, records: &mut R) -> Outcome {
     if stream != Stream::BUILT_IN {

@@ -9,6 +9,8 @@ use crate::ids::IdentityId;
 use crate::partition::outcome::Outcome;
 use crate::partition::payloads::{PatchReported, UpdateTwin};
 use crate::partition::records::Records;
+use crate::partition::restore::RestoreTime;
+use crate::time::UnixMs;
 use crate::twin::{Twin, TwinChange};
 
 pub(in crate::partition) fn update<R: Records>(
@@ -54,6 +56,28 @@ pub(in crate::partition) fn mark_desired_seen<R: Records>(
         && twin.mark_desired_seen(version)
     {
         records.put_twin_properties(identity, &twin);
+    }
+    Ok(Outcome::Done)
+}
+
+/// Ignores deleted identities.
+pub(in crate::partition) fn skip<R: Records>(
+    identity: &IdentityId,
+    time: UnixMs,
+    records: &mut R,
+) -> ApplyResult<R> {
+    let owner = match owner(identity, records) {
+        Err(Refused(_)) => return Ok(Outcome::Done),
+        owner => owner?,
+    };
+    let mut twin = match records.twin(identity)? {
+        Some(twin) => twin,
+        None => first_twin(identity, &owner, records)?,
+    };
+    let time = RestoreTime(time);
+    if time.is_above(twin.etag_counter) {
+        time.raise_twin(&mut twin);
+        records.put_twin(identity, &twin)?;
     }
     Ok(Outcome::Done)
 }

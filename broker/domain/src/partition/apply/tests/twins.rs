@@ -141,3 +141,21 @@ fn seen_version_only_increases() {
     let after = changed(run(update(identity("d"), DESIRED, "*"), &mut records));
     assert_eq!(after.twin.missed_notice().map(|notice| notice.version), Some(5));
 }
+
+#[test]
+fn numbers_jump_once_however_often_it_is_requested() {
+    let (mut records, time) = (with_module(2), UnixMs(1_800_000_000_000));
+    let stream = crate::partition::Stream::BUILT_IN;
+    let jump = |records: &mut Memory| {
+        run(Command::SkipEventNumbers { stream, time }, records);
+        let versions = [None, Some("m"), Some("deleted")].map(|module| {
+            let identity = IdentityId { device: device_id("d"), module: module.map(module_id) };
+            let command = Command::SkipTwinVersions { identity: identity.clone(), time };
+            assert!(matches!(run(command, records), Outcome::Done));
+            records.twin(&identity).unwrap().map(|twin| twin.desired.version)
+        });
+        (records.event_log(stream).generation(), versions)
+    };
+    let expected = (32_774_400_000_000, [Some(65_548_800), Some(65_548_800), None]);
+    assert_eq!([jump(&mut records), jump(&mut records)], [expected; 2]);
+}
