@@ -141,7 +141,7 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     assert read_sequences(restored)[:-1] == found[:-1]
 
 
-def test_an_incomplete_backup_replaces_no_other_and_is_a_loss_after_its_restore(single, hubs, tmp_path):
+def test_an_incomplete_backup_replaces_no_other_and_is_a_loss_after_its_restore(single, hubs, tmp_path):  # noqa: F811
     eventhub.send(single.device("sensor"), 20)
     complete, incomplete = tmp_path / "hub.backup", tmp_path / "hub.backup.incomplete"
     backup(single, "create", complete)
