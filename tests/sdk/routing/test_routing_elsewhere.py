@@ -143,11 +143,13 @@ def test_the_size_limit_deletes_no_message_that_waits_for_an_endpoint(new_hub, w
 
 
 def test_two_hubs_send_different_ids(new_hub, webhook):
-    server = webhook()
-    for count in (1, 2):
+    servers = [webhook(), webhook()]
+    for server in servers:
         hub = new_hub("--hub-partitions", "1").start()
         put(hub, webhook_routing(server))
         eventhub.send(hub.device("meter"), 1)
-        until(lambda count=count: len(server.requests) == count, "the request")
+        server.wait_for(1)
         hub.stop()
-    assert len({headers["webhook-id"] for _, headers, _ in server.requests}) == 2
+    # A move of the leader can repeat a request, with the same id.
+    (first,), (second,) = ({headers["webhook-id"] for _, headers, _ in server.requests} for server in servers)
+    assert first != second
