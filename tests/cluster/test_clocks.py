@@ -106,6 +106,20 @@ def test_command_that_expired_during_a_stop_is_held_back(hub):
     assert until(HttpsDevice(device).take, "the correction releases the message")[2] == b"old"
 
 
+def test_clock_that_was_once_ahead_does_not_hide_a_later_stop(hub):
+    hub.clock.set(400)
+    hub.start()
+    assert hub.registry.request("PATCH", "/settings", {"c2d": {"default_ttl_seconds": 240}}).status == 200
+    device = hub.device("dev")
+    set_clock(hub, 0)
+    send_command(hub, device, b"old")
+    assert hub.terminate() == 0
+    hub.clock.set(290)
+    hub.start()
+    send_command(hub, device, b"new")
+    assert HttpsDevice(device).take()[2] == b"new"
+
+
 def test_times_of_events_are_right_after_the_clock_was_ahead(hub):
     hub.start()
     device = hub.device("dev")

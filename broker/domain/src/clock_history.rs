@@ -19,6 +19,8 @@ const BOOT_MS: u64 = 10 * 60_000;
 const SHORT_MS: u64 = 10 * 60_000;
 /// Time after a start in which the operator is asked to check the clock.
 const ALERT_MS: u64 = 3_600_000;
+/// A clock has returned to an earlier reading if that explains all but this part of its jump. A stop rarely has just that length.
+const RETURN_PRECISION: u64 = 100;
 /// No version of the hub is older than 1 January 2026. An earlier time is the default of a machine without a battery.
 pub const EARLIEST: UnixMs = UnixMs(1_767_225_600_000);
 
@@ -239,8 +241,9 @@ impl ClockHistory {
 
     /// For how many milliseconds the hub was stopped since a run; `None` while the machine waits for the time.
     ///
-    /// The clock may have shown several times until then, and several in this run. The two that fit best count, so one right
-    /// reading on each side is enough. In this run, only the most reliable source counts. Before it, a time server outdates all earlier readings.
+    /// The clock may have shown several times until then, and several in this run. In this run, the best fit from the most reliable
+    /// source counts. Before it, the last reading counts that is not in the future, unless the clock has returned to an earlier one.
+    /// A time server outdates all earlier readings.
     fn stopped_since(&self, run: u32) -> Option<u64> {
         if run >= self.latest().run {
             return Some(0);
@@ -253,12 +256,19 @@ impl ClockHistory {
         let earlier = &self.spans[..self.spans.partition_point(|span| span.run <= run).max(1)];
         let confirmed = earlier.iter().rposition(|span| span.source == TimeSource::TimeServer);
         let earlier = &earlier[confirmed.unwrap_or(0)..];
-        let differences = current
+        let stop_after = |before: &Span| {
+            let readings = current.iter().filter(|span| span.source == best);
+            readings.map(|now| now.offset.saturating_sub(before.offset)).min_by_key(distance)
+        };
+        let shortest = earlier.iter().filter_map(stop_after).min_by_key(distance)?;
+        let last_run = earlier.chunk_by(|one, next| one.run == next.run).next_back()?;
+        let by_last_reading = last_run
             .iter()
-            .filter(|span| span.source == best)
-            .flat_map(|now| earlier.iter().map(|before| now.offset.saturating_sub(before.offset)));
-        let shortest = differences.min_by_key(|difference| difference.unsigned_abs())?;
-        Some(u64::try_from(shortest).unwrap_or(0))
+            .rev()
+            .filter(|span| span.source != TimeSource::LastStop)
+            .find_map(|span| u64::try_from(stop_after(span)?).ok())
+            .filter(|stopped| distance(&shortest) > stopped / RETURN_PRECISION);
+        Some(by_last_reading.unwrap_or(u64::try_from(shortest).unwrap_or(0)))
     }
 
     fn latest(&self) -> Span {
@@ -288,6 +298,10 @@ impl ClockHistory {
             self.oldest_offset = Some(self.oldest_offset.map_or(removed, |old| old.min(removed)));
         }
     }
+}
+
+fn distance(difference: &i64) -> u64 {
+    difference.unsigned_abs()
 }
 
 #[cfg(test)]

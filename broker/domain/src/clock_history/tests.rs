@@ -233,6 +233,27 @@ proptest! {
     }
 
     #[test]
+    fn a_clock_that_was_once_wrong_changes_no_later_stop(
+        error in error(),
+        is_restart in any::<bool>(),
+        stopped in prop_oneof![duration(), 1..500 * DAY],
+        ttl in duration(),
+    ) {
+        // Such a stop looks like a clock that was behind and is right again.
+        prop_assume!((stopped - error).abs() > stopped / 100);
+        let mut hub = SimulatedHub::new(error);
+        hub.run(HOUR);
+        if is_restart {
+            hub.restart(0, 0, true);
+        } else {
+            hub.set_clock(0);
+        }
+        hub.send(ttl);
+        hub.restart(stopped, 0, true);
+        prop_assert_eq!(hub.available().len(), usize::from(stopped < ttl));
+    }
+
+    #[test]
     fn old_events_are_deleted_when_the_clock_is_right(stops in vec(0..30 * DAY, 0..150)) {
         let mut hub = SimulatedHub::new(0);
         for stopped in stops {
@@ -389,4 +410,13 @@ fn a_clock_that_was_once_ahead_does_not_hide_a_later_stop() {
     let (deadline, run) = (RunningMs(HOUR as u64), history.now().run);
     history.start(machine(DAY, true));
     assert_eq!(history.time_left(deadline, run), 0);
+}
+
+#[test]
+fn a_clock_that_is_ahead_until_the_stop_does_not_hide_it() {
+    let mut hub = SimulatedHub::new(0);
+    hub.send(HOUR);
+    hub.set_clock(DAY);
+    hub.restart(20 * HOUR, 0, true);
+    assert!(hub.available().is_empty());
 }
