@@ -64,7 +64,7 @@ impl DeliveryTracker {
         proven
     }
 
-    /// Like [`Self::on_input`], for the input with which a client ends its session regularly.
+    /// Returns the newest item that had left the hub when the client ended its session regularly. It may have crossed the goodbye.
     pub fn on_goodbye(&mut self, has_left: impl FnOnce() -> bool) -> Option<u64> {
         let sent = self.0.take()?;
         has_left().then_some(sent.latest).or(sent.followed.map(|(item, _)| item))
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_goodbye_proves_only_what_has_left() {
+    fn a_goodbye_follows_only_what_has_left() {
         for (has_left, proven) in [(true, Some(7)), (false, None)] {
             let mut tracker = DeliveryTracker::default();
             tracker.send(7);

@@ -166,6 +166,15 @@ impl DeviceSession {
         self.control(Control { seen: Some(version), ..Control::default() });
     }
 
+    /// Reports that the client has ended its session regularly after this `$version` had left the hub. That proves only the arrival of
+    /// what the client was waiting for: any other notification may have crossed the goodbye.
+    pub fn left_after_desired(&self, version: u64) {
+        let requested = self.live.0.requested_desired();
+        if (1..=version).contains(&requested) {
+            self.saw_desired(requested);
+        }
+    }
+
     /// Allows the hub to send `more` additional cloud-to-device messages.
     pub fn add_c2d_credit(&self, more: u32) {
         self.control(Control { credit: more, ..Control::default() });

@@ -112,16 +112,37 @@ async def test_a_change_that_only_the_balancer_got_arrives_in_the_next_session(h
     assert await client.next_valve() == "closed"
 
 
+@pytest.mark.parametrize("protocol", [OverMqtt, OverAmqp])
+async def test_a_change_that_crosses_the_goodbye_arrives_in_the_next_session(hub, balancer, protocol):
+    device, client = hub.device(f"crossed-{protocol.__name__}"), protocol()
+    await client.subscribe(device)
+    # The subscription is complete when a change arrives.
+    await set_valve(device, "open")
+    assert await client.next_valve() == "open"
+    balancer.has_lost.clear()
+    balancer.loses_output = True
+    await set_valve(device, "closed")
+    assert await asyncio.to_thread(balancer.has_lost.wait, 30)
+    await asyncio.sleep(0.5)
+    await client.leave()
+    balancer.loses_output = False
+    await client.subscribe(device)
+    assert await client.next_valve() == "closed"
+
+
 @pytest.mark.parametrize("proof", ["goodbye", "later input"])
 @pytest.mark.parametrize("protocol", [OverMqtt, OverAmqp])
 async def test_a_change_that_has_arrived_is_not_repeated(hub, balancer, protocol, proof):
     device, client = hub.device(f"got-{protocol.__name__}-{proof[0]}"), protocol()
-    await client.subscribe(device)
-    await set_valve(device, "closed")
-    assert await client.next_valve() == "closed"
     if proof == "goodbye":
+        await set_valve(device, "closed")
+        await client.subscribe(device)
+        assert await client.next_valve() == "closed"
         await client.leave()
     else:
+        await client.subscribe(device)
+        await set_valve(device, "closed")
+        assert await client.next_valve() == "closed"
         for pause in (PROOF_SECONDS, 0.5):
             client.send_something()
             await asyncio.sleep(pause)

@@ -232,16 +232,14 @@ impl Downlink {
     pub(super) fn confirm_desired(
         &mut self,
         is_goodbye: bool,
-        has_left: impl FnOnce() -> bool,
+        has_left: impl Fn() -> bool,
         device: &DeviceSession,
     ) {
-        let version = if is_goodbye {
-            self.desired.on_goodbye(has_left)
-        } else {
-            self.desired.on_input(Instant::now, has_left)
-        };
-        if let Some(version) = version {
+        if let Some(version) = self.desired.on_input(Instant::now, &has_left) {
             device.saw_desired(version);
+        }
+        if is_goodbye && let Some(version) = self.desired.on_goodbye(has_left) {
+            device.left_after_desired(version);
         }
     }
 

@@ -36,8 +36,8 @@ use crate::frontends::amqp::errors;
 use crate::frontends::amqp::reports::report_close;
 use crate::frontends::session::parse_model_id;
 use crate::net::{DeliveryTracker, Peer, RawSocket};
-use crate::router::Router;
 use crate::router::request::{CloseReason, ConnectRequest, Credentials, SessionStart};
+use crate::router::{DeviceSession, Router};
 use address::Node;
 use inbox::{DeviceInbox, WakeQueue};
 use link::{DeviceLink, purpose};
@@ -159,20 +159,20 @@ impl Devices {
         self.was_flushed = is_flushed;
         let proven =
             self.desired.on_input(Instant::now, || is_flushed && self.socket.has_arrived());
-        self.confirm_desired(proven);
+        self.confirm_desired(proven, DeviceSession::saw_desired);
     }
 
     /// Like [`Self::on_input`], for a client that closes its connection without an error.
     pub(super) fn on_goodbye(&mut self) {
-        let proven = self.desired.on_goodbye(|| self.was_flushed && self.socket.has_arrived());
-        self.confirm_desired(proven);
+        let left = self.desired.on_goodbye(|| self.was_flushed && self.socket.has_arrived());
+        self.confirm_desired(left, DeviceSession::left_after_desired);
     }
 
-    fn confirm_desired(&mut self, proven: Option<u64>) {
-        let Some(proven) = proven else { return };
+    fn confirm_desired(&mut self, number: Option<u64>, report: fn(&DeviceSession, u64)) {
+        let Some(number) = number else { return };
         for device in self.devices.iter_mut().flatten() {
-            if device.desired_number <= proven {
-                device.confirm_desired();
+            if device.desired_number <= number {
+                device.confirm_desired(report);
             }
         }
     }
@@ -464,7 +464,7 @@ impl Devices {
             .is_some_and(|link| matches!(link.purpose, link::Purpose::TwinResponses { .. }));
         // This is the goodbye of one identity.
         if is_twin_link && error.is_none() && was_flushed && socket.has_arrived() {
-            device.confirm_desired();
+            device.confirm_desired(DeviceSession::left_after_desired);
         }
         device.on_detached(link);
         if error.is_some() || device.is_unused() {

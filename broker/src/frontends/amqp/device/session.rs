@@ -245,13 +245,13 @@ impl Device {
         self.links.iter_mut().find(|link| link.id == id)
     }
 
-    /// Reports the desired properties that have reached the client.
-    pub(super) fn confirm_desired(&mut self) {
+    /// Passes the newest version of the desired properties that was sent to `report`, once.
+    pub(super) fn confirm_desired(&mut self, report: fn(&DeviceSession, u64)) {
         let version = std::mem::take(&mut self.desired_sent);
         if version > 0
             && let Some(session) = self.session()
         {
-            session.saw_desired(version);
+            report(session, version);
         }
     }
 
