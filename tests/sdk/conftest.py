@@ -96,7 +96,7 @@ def hub(request, tmp_path_factory):
         exited = not running.alive()
     finally:
         running.stop()
-    assert not exited, f"the hub exited with {running.process.returncode}:\n{running.tail()}"
+    assert not exited, f"the hub or one of its nodes did not run at the end:\n{running.tail()}"
 
 
 @pytest.fixture(scope="module")

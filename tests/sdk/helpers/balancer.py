@@ -77,6 +77,13 @@ class Balancer:
             if not numbers or int(row["svname"].removeprefix("node")) in numbers
         )
 
+    def until_down(self, number):
+        """Until haproxy notices that a node has stopped, it can close a new connection that it has meant for this node."""
+        until(
+            lambda: all(row["status"].startswith("DOWN") for row in self.servers() if row["svname"] == f"node{number}"),
+            f"haproxy avoids node {number}",
+        )
+
     def count_connections(self, number):
         """Returns the number of clients that a node got since the start."""
         return sum(
