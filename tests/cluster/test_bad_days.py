@@ -1,6 +1,7 @@
 """The failures in docs/operations/cluster.md, each with its documented outcome."""
 
 import asyncio
+import base64
 import contextlib
 import http.client
 import json
@@ -16,6 +17,8 @@ import pytest
 import eventhub
 import sas
 from faults import DAYS, MINUTES
+from free_topics import TopicClient, call, create_account
+from https_device import HttpsDevice
 from network import CLIENTS
 from test_clocks import delete_old_data
 from test_stopping import connect
@@ -338,6 +341,10 @@ def test_node_with_an_older_copy_of_its_disk_gets_new_replicas(cluster, device):
 
 def test_node_with_writes_that_an_old_disk_has_undone_is_replaced_and_reported(cluster, device):
     old, witness, lagging = cluster.machines
+    configuration = {"id": "undone", "content": {"deviceContent": {"properties.desired.a": 1}}, "targetCondition": ""}
+    call(cluster, "PUT", "/configurations/undone", configuration)
+    account = create_account(cluster, "undone", "undone/#")
+    TopicClient(cluster, account).subscribe("undone/first")
     cluster.verify()
     lagging.kill()
     old.kill()
@@ -345,6 +352,15 @@ def test_node_with_writes_that_an_old_disk_has_undone_is_replaced_and_reported(c
     old.start(wait=False)
     for _ in range(10):
         until(lambda: send(device, b"lost", witness.address) == 204, "two nodes store a message")
+
+    def is_changed():
+        with contextlib.suppress(OSError, http.client.HTTPException):
+            return (
+                cluster.registry.request("PUT", "/configurations/undone", configuration, {"If-Match": "*"}).status
+                == 200
+            )
+
+    until(is_changed, "two nodes store a change of the system partition")
     witness.kill()
     old.kill()
     old.disk.set_back()
@@ -365,7 +381,21 @@ def test_node_with_writes_that_an_old_disk_has_undone_is_replaced_and_reported(c
         twin = cluster.registry.request("GET", f"/twins/{device.id}").json
         return last["sequence"] > 1_000_000 and twin["properties"]["desired"]["$version"] > 1_000_000
 
+    def read_etag():
+        return int(base64.b64decode(call(cluster, "GET", "/configurations/undone")["etag"]))
+
     until(has_jumped, "the numbers are above those of the lost history")
+    until(lambda: read_etag() > 1_000_000, "the ETag is above those of the lost history")
+    call(cluster, "POST", f"/devices/{device.id}/messages/deviceBound", b"command")
+    assert int(HttpsDevice(device).take()[1]["iothub-sequencenumber"]) > 1_000_000
+    clients = [TopicClient(cluster, account, f"undone-{number}") for number in range(8)]
+    for client in clients:
+        client.subscribe("undone/later")
+    for number, client in enumerate(clients):
+        client.publish("undone/later", str(number))
+    for client in clients:
+        assert sorted(int(client.messages.get(timeout=60).payload) for _ in clients) == list(range(8))
+        client.close()
     cluster.verify()
 
 

@@ -10,7 +10,7 @@ use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::{
     Command, EnqueueC2d, IdentityPut, JobCommand, PatchReported, PutWithTwin, UpdateTwin,
 };
-use ironhub_domain::time::RunningMs;
+use ironhub_domain::time::{RunningMs, UnixMs};
 use ironhub_domain::topics::{Retained, RouteChange, Serial};
 
 use crate::wire::{BUFFER_BYTES, Choice, Inline, Packed, Payload, Required};
@@ -22,7 +22,7 @@ pub const BUNDLE: u8 = 0x03;
 /// The kinds of the variants of [`SplitStep`].
 pub const SPLIT_STEPS: RangeInclusive<u8> = 0x70..=0x73;
 /// The kinds of the variants of [`TopicCommand`].
-pub const TOPIC_COMMANDS: RangeInclusive<u8> = 0x78..=0x7b;
+pub const TOPIC_COMMANDS: RangeInclusive<u8> = 0x78..=0x7c;
 const BLOB: u8 = 0x60;
 /// A [`Command::Blob`] that deletes a blob, its uncommitted blocks, or a container.
 const DELETE_BLOB: u8 = 0x61;
@@ -41,6 +41,7 @@ choice!(Command {
     0x08 PutDevice(..put),
     0x09 DeleteDevice { 1 id, 2 precondition },
     0x0a SkipEventNumbers { 1 stream, 2 time },
+    0x0b SkipNoticeNumbers { 1 time },
     0x10 PutHub(..hub),
     0x11 PutPolicies(..policies),
     0x12 PutConsumerGroup(..group),
@@ -55,7 +56,7 @@ choice!(Command {
     0x20 UpdateTwin(..update),
     0x21 PatchReported(..patch),
     0x22 MarkDesiredSeen { 1 identity, 2 version },
-    0x23 SkipTwinVersions { 1 identity, 2 time },
+    0x23 SkipIdentityNumbers { 1 identity, 2 time },
     0x28 UpdatePresence { 1 identity, 2 presence as Required },
     0x29 NoteTroubles(troubles),
     0x2a ExpireTroubles { 1 identities, 2 now },
@@ -166,11 +167,16 @@ pub enum TopicCommand {
         /// Only those that have expired at this time.
         expired_at: Option<RunningMs>,
     },
+    /// Lets the version of the routes jump as after a restore. A repetition changes nothing. Since version 0.3.
+    SkipRouteVersions {
+        /// The time of the loss.
+        time: UnixMs,
+    },
 }
 
 choice!(TopicCommand {
     0x78 Write { 1 rows, 2 bodies }, 0x79 ChangeRoutes(..change), 0x7a Retain { 1 source, 2 messages },
-    0x7b DeleteRetained { 1 topics, 2 expired_at }
+    0x7b DeleteRetained { 1 topics, 2 expired_at }, 0x7c SkipRouteVersions { 1 time }
 });
 
 impl TopicCommand {

@@ -18,6 +18,7 @@ mod files;
 mod inspection;
 mod jobs;
 mod logins;
+mod lost_numbers;
 mod provisioning;
 pub mod query;
 mod random_values;

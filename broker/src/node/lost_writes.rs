@@ -132,12 +132,14 @@ pub(super) async fn complete_jumps(
     for mut note in LossNote::list(dir)?.into_iter().filter(|note| note.must_jump) {
         note.partitions = replay(node_file, log, store, &note.partitions).await?;
         for partition in &note.partitions {
-            let result = skip_lost_numbers(&**store, *partition).and_then(|()| {
+            let time = RestoreTime(clock::wall());
+            let result = skip_lost_numbers(&**store, *partition, time).and_then(|()| {
                 if node_file.version >= ClusterVersion::V0_3 {
                     store.write(&backup::request_group_reviews(
                         &**store,
                         *partition,
                         &note.partitions,
+                        time,
                     )?)?;
                 }
                 Ok(())
@@ -213,8 +215,11 @@ pub(super) async fn wait_for_replay(
 
 /// Clients and the other nodes may have seen numbers that only the lost writes had. This change needs no entry in the log,
 /// because each new replica begins with a snapshot.
-fn skip_lost_numbers(store: &dyn StateStore, partition: PartitionId) -> Result<(), StorageError> {
-    let time = RestoreTime(clock::wall());
+fn skip_lost_numbers(
+    store: &dyn StateStore,
+    partition: PartitionId,
+    time: RestoreTime,
+) -> Result<(), StorageError> {
     backup::skip_lost_numbers(&*store.view()?, &[partition], time, &mut |rows| store.write(rows))
 }
 
@@ -232,8 +237,7 @@ pub(super) async fn record(cluster: &Cluster) -> anyhow::Result<Vec<LossNote>> {
 pub(super) async fn settle(cluster: &Cluster) -> anyhow::Result<()> {
     for note in record(cluster).await? {
         let time = UnixMs(note.time);
-        let diverged = note.partitions.iter().filter(|_| note.cause == LossCause::Divergence);
-        for &partition in diverged.filter(|partition| **partition != PartitionId::System) {
+        for &partition in note.partitions.iter().filter(|_| note.cause == LossCause::Divergence) {
             let (leader, mut after) = (cluster.hub().link_entry.leader()?, None);
             while let Some(last) = leader.call(SkipLostNumbers { partition, time, after }).await? {
                 after = Some(last);

@@ -206,10 +206,20 @@ pub(crate) fn request_group_reviews(
     store: &dyn StateStore,
     partition: PartitionId,
     recovered: &[PartitionId],
+    time: RestoreTime,
 ) -> Result<Vec<Change>, StorageError> {
-    let key = keys::topics::row(partition, ShardCounters::KEY);
-    let Some(TopicRow::Counters(mut counters)) = store.read(&key)? else { return Ok(Vec::new()) };
     let Some((layout, _)) = records::layout(store)? else { return Ok(Vec::new()) };
+    let is_whole_hub = PartitionId::all(layout.active).all(|other| recovered.contains(&other));
+    let key = keys::topics::row(partition, ShardCounters::KEY);
+    let mut counters = match store.read(&key)? {
+        Some(TopicRow::Counters(counters)) => counters,
+        _ if is_whole_hub || partition == SYSTEM => return Ok(Vec::new()),
+        // The other partitions may have begun to use free topics after the time of this copy.
+        _ => {
+            let last = Serial(time.raise_sequence(0));
+            ShardCounters { partition, last, positions: BTreeMap::new() }
+        }
+    };
     let (serial, row) = counters.request_reviews(partition, recovered, &layout);
     let row = put(keys::topics::row(partition, serial), &row);
     Ok(vec![row, put(key, &TopicRow::Counters(counters))])

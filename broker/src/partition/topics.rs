@@ -9,7 +9,7 @@ use ironhub_api::records::Record;
 use ironhub_cluster::storage::{StateStore, StateTx, StorageError};
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
-use ironhub_domain::partition::Outcome;
+use ironhub_domain::partition::{Outcome, RestoreTime};
 use ironhub_domain::topics::{
     Retained, RetainedPage, RetainedQuery, RetainedSummary, RetainedUsage, RouteChange, RouteKey,
     RouteTable, Serial, TopicMessage, TopicRow, name,
@@ -71,6 +71,14 @@ pub(super) fn apply(
                 |message| expired_at.is_none_or(|now| message.expires.is_some_and(|at| at <= now)),
                 tx,
             )?;
+        }
+        TopicCommand::SkipRouteVersions { time } => {
+            if let Some(mut version) = tx.read(&keys::routes_version())?
+                && RestoreTime(time).raise_once(&mut version)
+            {
+                tx.put(keys::routes_version().bytes, version.encode());
+                updates.push((version, RouteChange::default()));
+            }
         }
     }
     Ok(Outcome::Done)

@@ -17,7 +17,7 @@ use ironhub_domain::ids::{DeviceId, IdentityId, ModuleId, PartitionId};
 use ironhub_domain::job::{DeviceJob, DeviceJobStatus, JobId, JobStatistics};
 use ironhub_domain::limits::NOTICES_MAX;
 use ironhub_domain::notice::{Notice, NoticeKind};
-use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Records, Stream};
+use ironhub_domain::partition::{ConsumerGroup, EventLog, HubInfo, Records, RestoreTime, Stream};
 use ironhub_domain::time::RunningMs;
 use ironhub_domain::twin::Twin;
 use ironhub_domain::upload::UploadTicket;
@@ -370,6 +370,16 @@ impl Records for Transaction<'_, '_> {
             counters.count -= 1;
         }
         self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
+        Ok(())
+    }
+
+    fn skip_notice_numbers(&mut self, time: RestoreTime) -> Result<(), StorageError> {
+        for kind in [NoticeKind::Feedback, NoticeKind::FileUpload] {
+            let mut counters = self.notice_counters(kind)?;
+            if time.raise_once(&mut counters.next) {
+                self.put(keys::c2d::notice_counters(self.partition, kind), &counters);
+            }
+        }
         Ok(())
     }
 

@@ -17,7 +17,7 @@ request! {
     /// Dismisses a loss, and returns whether there was one with this id.
     402 DismissLoss { 1 id: String } -> bool, Change at |_| Place::Hub;
 
-    /// Lets the twins of some devices after `after` jump as after a restore, and at first also the event logs. Returns the next `after`.
+    /// Lets the numbers of some devices after `after` jump as after a restore, and at first all others of the partition. Returns the next `after`.
     403 SkipLostNumbers { 1 partition: PartitionId, 2 time: UnixMs, 3 after: Option<DeviceId> } -> Option<DeviceId>,
-        Repeatable at |request| Place::Partition(request.partition);
+        Repeatable at |request| Place::leader_of(request.partition);
 }

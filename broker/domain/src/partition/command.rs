@@ -18,6 +18,7 @@ use crate::partition::job_command::JobCommand;
 use crate::partition::outcome::Outcome;
 use crate::partition::payloads::{EnqueueC2d, PatchReported, PutWithTwin, UpdateTwin};
 use crate::partition::records::Records;
+use crate::partition::restore::RestoreTime;
 use crate::registry::{IfMatch, PutDevice, PutMode, PutModule};
 use crate::time::{HubTime, UnixMs};
 use crate::upload::{UploadResult, UploadTicket};
@@ -58,8 +59,12 @@ pub enum Command {
         stream: Stream,
         time: UnixMs,
     },
-    /// The same for the versions and the ETag of a twin.
-    SkipTwinVersions {
+    /// The same for feedback and file notifications.
+    SkipNoticeNumbers {
+        time: UnixMs,
+    },
+    /// The same for the versions and the ETag of a twin, and for its cloud-to-device messages.
+    SkipIdentityNumbers {
         identity: IdentityId,
         time: UnixMs,
     },
@@ -236,7 +241,11 @@ fn dispatch<R: Records>(command: Command, records: &mut R) -> ApplyResult<R> {
         }
         Command::StartStream { stream, time } => Ok(streams::start(stream, time, records)),
         Command::SkipEventNumbers { stream, time } => Ok(streams::skip(stream, time, records)),
-        Command::SkipTwinVersions { identity, time } => twins::skip(&identity, time, records),
+        Command::SkipNoticeNumbers { time } => {
+            records.skip_notice_numbers(RestoreTime(time))?;
+            Ok(Outcome::Done)
+        }
+        Command::SkipIdentityNumbers { identity, time } => twins::skip(&identity, time, records),
         Command::MoveCursor { stream, sequence } => streams::move_cursor(stream, sequence, records),
         Command::PutHub(hub) => hub::put(&hub, records),
         Command::PutPolicies(policies) => hub::put_policies(&policies, records),

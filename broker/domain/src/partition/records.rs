@@ -10,6 +10,7 @@ use crate::job::{DeviceJob, JobId};
 use crate::notice::{Notice, NoticeKind};
 use crate::partition::event_log::{EventLog, Stream};
 use crate::partition::hub::{ConsumerGroup, HubInfo};
+use crate::partition::restore::RestoreTime;
 use crate::twin::Twin;
 use crate::upload::UploadTicket;
 
@@ -127,6 +128,8 @@ pub trait Records {
     /// Adds a notification. Before version 0.3, also deletes the oldest one of its kind if there are more than
     /// [`NOTICES_MAX`](crate::limits::NOTICES_MAX).
     fn push_notice(&mut self, notice: &Notice) -> Result<(), Self::Error>;
+    /// Lets the numbers of later notifications jump, unless they have.
+    fn skip_notice_numbers(&mut self, time: RestoreTime) -> Result<(), Self::Error>;
     /// Deletes notifications, and ignores those that do not exist.
     fn drop_notices(&mut self, kind: NoticeKind, sequences: &[u64]) -> Result<(), Self::Error>;
     /// Deletes feedback for a device and its modules that no service has received yet.

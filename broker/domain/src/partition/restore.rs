@@ -35,6 +35,15 @@ impl RestoreTime {
         counter < self.raise_sequence(0)
     }
 
+    /// Raises a sequence number or the counter of an ETag, and returns `true`, unless it has made this jump.
+    pub fn raise_once(self, counter: &mut u64) -> bool {
+        let must_jump = self.is_above(*counter);
+        if must_jump {
+            *counter = self.raise_sequence(*counter);
+        }
+        must_jump
+    }
+
     pub(super) fn raise_offset(self, restored: u64) -> u64 {
         self.raise(restored, OFFSETS_PER_SECOND)
     }

@@ -18,6 +18,7 @@ use ironhub_domain::configuration::{
     StoredConfiguration, TargetSource, delete, put,
 };
 use ironhub_domain::document::DocumentKind;
+use ironhub_domain::partition::RestoreTime;
 use ironhub_domain::query::Query;
 use ironhub_domain::registry::{IfMatch, PutMode};
 use ironhub_domain::time::UnixMs;
@@ -225,6 +226,19 @@ impl Configurator<'_> {
             }
         }
         Err(HubError::Busy)
+    }
+
+    /// Lets the ETags jump, because clients may know later ones from a lost history. Fails if a configuration changes meanwhile.
+    pub(super) async fn skip_lost_etags(self, time: RestoreTime) -> Result<(), HubError> {
+        for ConfigurationDocument { mut stored, etag } in
+            self.leader.state.configuration_documents()?
+        {
+            if stored.configuration.as_mut().is_some_and(|it| time.raise_once(&mut it.etag_counter))
+            {
+                self.store_configuration(&stored, Some(etag)).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Nodes of version 0.2 know no admissions, so until the upgrade is finalized, stages have thresholds.

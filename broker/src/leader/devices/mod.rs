@@ -1,7 +1,6 @@
 //! Requests of devices over HTTPS. Each request stands alone, without a session (device-protocols.md 4).
 
 pub(super) mod connections;
-mod lost_numbers;
 pub(super) mod notice_expiry;
 pub(super) mod presence;
 mod senders;

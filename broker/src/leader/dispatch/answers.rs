@@ -162,7 +162,7 @@ answers! { leader:
     GetReceipts { key } => Ok(leader.state.health.find_receipts(key));
 
     ConfirmDisconnects { partition, node, sessions } => leader.devices().confirm_disconnects(partition, node, sessions).await;
-    SkipLostNumbers { partition, time, after } => leader.devices().skip_lost_numbers(partition, time, after).await;
+    SkipLostNumbers { partition, time, after } => leader.skip_lost_numbers(partition, time, after).await;
     ReportTroubles { partition, troubles } => leader.devices().store_troubles(partition, troubles).await;
     CountTroubles { partition } => leader.devices().count_troubles(partition).await;
     ListStrangers { since } => Ok(leader.devices().list_strangers(since));

@@ -17,9 +17,11 @@ mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ironhub_api::commands::TopicCommand;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::partition::PerPartition;
+use ironhub_domain::time::UnixMs;
 use ironhub_domain::topics::{RouteKey, Serial, SessionKey, WatchPage};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -110,6 +112,22 @@ impl Leader {
         job: impl FnOnce(&mut ShardTask) -> Result<T, HubError> + Send + 'static,
     ) -> Result<T, HubError> {
         self.call_shard(partition, |task, reply| drop(reply.send(job(task)))).await
+    }
+
+    /// Lets the numbers of free topics jump, because other partitions and nodes may know higher ones from a lost history.
+    pub(in crate::leader) async fn skip_lost_topic_numbers(
+        &self,
+        partition: PartitionId,
+        time: UnixMs,
+    ) -> Result<(), HubError> {
+        if partition == PartitionId::System {
+            let command = TopicCommand::SkipRouteVersions { time };
+            self.system()?.partition.commit(command.encode()).await?;
+            self.spread_facts().await
+        } else {
+            let skip = move |task: &mut ShardTask, reply| task.skip_lost_serials(time, reply);
+            self.call_shard(partition, skip).await.map(drop)
+        }
     }
 
     /// As after a SUBACK, the watch misses no message after its first reply.

@@ -62,6 +62,11 @@ impl Leader {
                 for (version, change) in
                     updates.into_iter().filter(|(version, _)| *version > *routes.version.borrow())
                 {
+                    if version != *routes.version.borrow() + 1 {
+                        // After a jump, the table may have routes of a lost history.
+                        feed.forget();
+                        break;
+                    }
                     routes.table.write().apply(&change);
                     routes.version.send_replace(version);
                 }

@@ -13,7 +13,8 @@ use ironhub_api::records::Record;
 use ironhub_domain::HubError;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::ids::{NodeId, PartitionId};
-use ironhub_domain::time::RunningMs;
+use ironhub_domain::partition::RestoreTime;
+use ironhub_domain::time::{RunningMs, UnixMs};
 use ironhub_domain::topics::{
     ChannelId, Commit, Conditions, ConnectionId, EnvelopeContent, Forward, Input, RouteKey, Serial,
     SessionKey, TopicShard, name,
@@ -73,7 +74,8 @@ pub(in crate::leader) struct ShardTask {
     /// Of the forwards that are not stored yet, the oldest first.
     forwarders: Vec<Forwarder>,
     stored_forwarders: Vec<(Forwarder, Vec<Serial>)>,
-    deletions: Vec<Reply<bool>>,
+    /// The requests that wait for the next commit.
+    waiters: Vec<Reply<bool>>,
     gauges: ShardGauges,
     stall: StallGauge,
 }
@@ -98,10 +100,8 @@ impl ShardTask {
             let mut pause = None;
             if storing.is_terminated() {
                 match task.work()? {
-                    Next::Store(commit, deletions) => storing.set(
-                        store(task.context.clone(), commit)
-                            .map(|stored| (stored, deletions))
-                            .fuse(),
+                    Next::Store(commit, waiters) => storing.set(
+                        store(task.context.clone(), commit).map(|stored| (stored, waiters)).fuse(),
                     ),
                     Next::Wait(time) => pause = time,
                 }
@@ -120,7 +120,7 @@ impl ShardTask {
                     task.tick();
                     tick.set(clock::sleep_aligned(TICK));
                 }
-                (stored, deletions) = &mut storing => task.finish(stored?, deletions),
+                (stored, waiters) = &mut storing => task.finish(stored?, waiters),
                 () = task.calls.next(&mut task.shard) => {}
                 () = task.slices.granted() => {}
                 job = jobs.recv() => job.ok_or(HubError::ShuttingDown)?(&mut task),
@@ -176,7 +176,7 @@ impl ShardTask {
             forwarders: Vec::new(),
             stored_forwarders: Vec::new(),
             flushes: Flushes::default(),
-            deletions: Vec::new(),
+            waiters: Vec::new(),
             gauges: ShardGauges::default(),
             stall: StallGauge::default(),
             leader,
@@ -202,13 +202,12 @@ impl ShardTask {
         self.new_inputs = 0;
         self.senders.drain(..).for_each(|reply| drop(reply.send(Ok(()))));
         self.calls.start_subscriptions(&mut self.shard, now, true);
-        let (commit, deletions) =
-            (self.make_commit(conditions)?, std::mem::take(&mut self.deletions));
+        let (commit, waiters) = (self.make_commit(conditions)?, std::mem::take(&mut self.waiters));
         self.calls.start_subscriptions(&mut self.shard, now, false);
         if !commit.rows.is_empty() {
-            return Ok(Next::Store(commit, deletions));
+            return Ok(Next::Store(commit, waiters));
         }
-        self.finish(commit, deletions);
+        self.finish(commit, waiters);
         // The running time can stand still, so the tick asks again.
         Ok(Next::Wait(
             self.shard
@@ -239,7 +238,7 @@ impl ShardTask {
         Ok(commit)
     }
 
-    fn finish(&mut self, commit: Commit, deletions: Vec<Reply<bool>>) {
+    fn finish(&mut self, commit: Commit, waiters: Vec<Reply<bool>>) {
         count_commit(&commit);
         self.shard.outbox().note_stored();
         self.channels.send(commit.outputs);
@@ -248,7 +247,7 @@ impl ShardTask {
             self.stored_forwarders.extend(oldest.map(|forwarder| (forwarder, postponed)));
         }
         commit.reports.into_iter().for_each(device_log::record);
-        deletions.into_iter().for_each(|reply| drop(reply.send(Ok(true))));
+        waiters.into_iter().for_each(|reply| drop(reply.send(Ok(true))));
     }
 
     fn advance_calls(&mut self) {
@@ -271,7 +270,7 @@ impl ShardTask {
 }
 
 enum Next {
-    /// With the requests that have deleted sessions.
+    /// With the requests that wait for it.
     Store(Commit, Vec<Reply<bool>>),
     Wait(Option<Duration>),
 }
@@ -308,6 +307,9 @@ impl ShardTask {
             self.shard.hurry(forward.source);
             return drop(reply.send(Err(HubError::Busy)));
         }
+        if self.would_answer_former_copy(&forward) {
+            return drop(reply.send(Err(HubError::Busy)));
+        }
         let routes = forward.envelopes.iter().filter_map(|envelope| match &envelope.content {
             EnvelopeContent::Join { filter, .. } => {
                 Some(RouteKey::of_filter(name::strip_share(filter)))
@@ -318,9 +320,21 @@ impl ShardTask {
         self.shard.accept(forward);
     }
 
+    /// The copies that a recovery replaces can still have a leader. They would take the answers to a review, and then be deleted.
+    fn would_answer_former_copy(&self, forward: &Forward) -> bool {
+        let known = || self.leader.state.links.leaders.get(forward.source);
+        forward.envelopes.iter().any(|it| matches!(it.content, EnvelopeContent::Review(_)))
+            && known().is_none_or(|leader| leader.term < forward.term)
+    }
+
+    pub(super) fn skip_lost_serials(&mut self, time: UnixMs, reply: Reply<bool>) {
+        self.shard.skip_lost_serials(RestoreTime(time), &self.leader.facts().layout.load());
+        self.waiters.push(reply);
+    }
+
     pub(in crate::leader) fn delete_session(&mut self, key: SessionKey, reply: Reply<bool>) {
         if self.shard.delete_session(&key) {
-            self.deletions.push(reply);
+            self.waiters.push(reply);
         } else {
             let _ = reply.send(Ok(false));
         }

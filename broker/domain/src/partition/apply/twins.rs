@@ -79,6 +79,10 @@ pub(in crate::partition) fn skip<R: Records>(
         time.raise_twin(&mut twin);
         records.put_twin(identity, &twin)?;
     }
+    let mut queue = records.c2d_queue(identity)?.unwrap_or_default();
+    if time.raise_once(&mut queue.next_sequence) {
+        records.put_c2d_queue(identity, &queue)?;
+    }
     Ok(Outcome::Done)
 }
 

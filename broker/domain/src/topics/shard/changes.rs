@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::device_log::Report;
 use crate::ids::PartitionId;
-use crate::partition::Stream;
+use crate::partition::{RestoreTime, Stream};
 use crate::topics::{ChannelId, ConnectionId, DropReason, Output, Serial, TopicMessage, TopicRow};
 
 /// Unused rows that one commit deletes.
@@ -48,6 +48,11 @@ impl Changes {
 
     pub(super) fn last(&self) -> Serial {
         self.last
+    }
+
+    /// Returns whether the serials had not made this jump yet.
+    pub(super) fn skip_serials(&mut self, time: RestoreTime) -> bool {
+        time.raise_once(&mut self.last.0)
     }
 
     pub(super) fn next_serial(&mut self) -> Serial {

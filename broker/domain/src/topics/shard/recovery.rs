@@ -5,9 +5,9 @@
 
 use super::delivery::TURN_COST;
 use super::group::group_key;
-use super::{RECEIVER_COST, TopicShard};
+use super::{Context, RECEIVER_COST, TopicShard};
 use crate::ids::PartitionId;
-use crate::partition::{KeyHash, PartitionLayout};
+use crate::partition::{KeyHash, PartitionLayout, RestoreTime};
 use crate::topics::{
     Envelope, EnvelopeContent, GroupReview, Lane, MemberAddress, Serial, ShardCounters, TopicRow,
 };
@@ -21,21 +21,42 @@ impl ShardCounters {
         recovered: &[PartitionId],
         layout: &PartitionLayout,
     ) -> (Serial, TopicRow) {
-        let (modulus, first) = (layout.modulus_of(partition), Serial::default());
-        let review = GroupReview { partition, modulus, session: first, member: first };
-        let receivers = PartitionId::devices(layout.active)
-            .filter(|other| *other == partition || !recovered.contains(other));
-        let envelopes = Vec::from_iter(receivers.filter_map(PartitionId::number).map(|number| {
+        let envelopes = list_reviews(partition, recovered, layout).map(|(to, content)| {
             self.last.0 += 1;
-            // A partition has the hash that equals its number.
-            let (to, content) = (Some(KeyHash(number.into())), EnvelopeContent::Review(review));
-            Envelope { serial: self.last, to, lane: Lane::default(), content }
-        }));
+            Envelope { serial: self.last, to: Some(to), lane: Lane::default(), content }
+        });
+        let envelopes = envelopes.collect();
         (self.last, TopicRow::Outbox { source: partition, envelopes })
     }
 }
 
+/// The reviews that `partition` sends, with their destinations.
+fn list_reviews(
+    partition: PartitionId,
+    recovered: &[PartitionId],
+    layout: &PartitionLayout,
+) -> impl Iterator<Item = (KeyHash, EnvelopeContent)> {
+    let (modulus, first) = (layout.modulus_of(partition), Serial::default());
+    let review = GroupReview { partition, modulus, session: first, member: first };
+    PartitionId::devices(layout.active)
+        .filter(move |other| *other == partition || !recovered.contains(other))
+        .filter_map(PartitionId::number)
+        // A partition has the hash that equals its number.
+        .map(move |number| (KeyHash(number.into()), EnvelopeContent::Review(review)))
+}
+
 impl TopicShard {
+    /// Continues as after a recovery at `time`, unless it already does. Other partitions may have later serials of this one, and
+    /// would ignore its next messages.
+    pub fn skip_lost_serials(&mut self, time: RestoreTime, layout: &PartitionLayout) {
+        let Context { changes, outbox, .. } = &mut self.context;
+        if changes.skip_serials(time) {
+            for (to, content) in list_reviews(self.partition, &[], layout) {
+                outbox.push(Some(to), content, Lane::default(), changes);
+            }
+        }
+    }
+
     /// Does one turn of a review. It sends the rest to `own`, a place in this shard, so that the next leader would continue it.
     pub(super) fn review_groups(&mut self, review: GroupReview, own: Option<KeyHash>) {
         let GroupReview { partition, modulus, .. } = review;

@@ -248,6 +248,11 @@ impl Records for Memory {
         Ok(())
     }
 
+    fn skip_notice_numbers(&mut self, _: crate::partition::RestoreTime) -> Result<(), Infallible> {
+        // The numbers of these notices are their positions.
+        Ok(())
+    }
+
     fn drop_notices(&mut self, kind: NoticeKind, sequences: &[u64]) -> Result<(), Infallible> {
         for sequence in sequences {
             let slot = self.notices.get_mut(*sequence as usize);

@@ -150,12 +150,14 @@ fn numbers_jump_once_however_often_it_is_requested() {
         run(Command::SkipEventNumbers { stream, time }, records);
         let versions = [None, Some("m"), Some("deleted")].map(|module| {
             let identity = IdentityId { device: device_id("d"), module: module.map(module_id) };
-            let command = Command::SkipTwinVersions { identity: identity.clone(), time };
+            let command = Command::SkipIdentityNumbers { identity: identity.clone(), time };
             assert!(matches!(run(command, records), Outcome::Done));
             records.twin(&identity).unwrap().map(|twin| twin.desired.version)
         });
-        (records.event_log(stream).generation(), versions)
+        let queue = records.c2d_queue(&identity("d")).unwrap().unwrap();
+        (records.event_log(stream).generation(), queue.next_sequence, versions)
     };
-    let expected = (32_774_400_000_000, [Some(65_548_800), Some(65_548_800), None]);
+    let sequence = 32_774_400_000_000;
+    let expected = (sequence, sequence, [Some(65_548_800), Some(65_548_800), None]);
     assert_eq!([jump(&mut records), jump(&mut records)], [expected; 2]);
 }
