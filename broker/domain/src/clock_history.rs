@@ -19,7 +19,7 @@ const BOOT_MS: u64 = 10 * 60_000;
 const SHORT_MS: u64 = 10 * 60_000;
 /// Time after a start in which the operator is asked to check the clock.
 const ALERT_MS: u64 = 3_600_000;
-/// A clock has returned to an earlier reading if that explains all but this part of its jump. A stop rarely has just that length.
+/// A clock has returned to an earlier reading if it misses that reading by at most its jump divided by this number.
 const RETURN_PRECISION: u64 = 100;
 /// No version of the hub is older than 1 January 2026. An earlier time is the default of a machine without a battery.
 pub const EARLIEST: UnixMs = UnixMs(1_767_225_600_000);

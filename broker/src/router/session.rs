@@ -166,8 +166,8 @@ impl DeviceSession {
         self.control(Control { seen: Some(version), ..Control::default() });
     }
 
-    /// Reports that the client has ended its session regularly after this `$version` had left the hub. That proves only the arrival of
-    /// what the client was waiting for: any other notification may have crossed the goodbye.
+    /// Reports that the client has disconnected regularly after the hub sent this `$version`. Only a version that the client has
+    /// requested then counts as received. A notification may still have been on its way when the client disconnected.
     pub fn left_after_desired(&self, version: u64) {
         let requested = self.live.0.requested_desired();
         if (1..=version).contains(&requested) {
