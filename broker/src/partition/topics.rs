@@ -248,3 +248,27 @@ pub(crate) fn find_retained(
     }
     Ok(pages)
 }
+
+#[cfg(test)]
+mod tests {
+    use ironhub_cluster::testing::MemoryStore;
+    use ironhub_domain::time::UnixMs;
+
+    use super::*;
+
+    #[test]
+    fn after_two_histories_the_version_of_the_routes_jumps_once() {
+        let (store, mut updates) = (MemoryStore::default(), Vec::new());
+        let mut tx = StateTx::new(&store, SYSTEM.group());
+        for revision in 0..2 {
+            let partition = PartitionId::Device(0);
+            let change = RouteChange { partition, revision, ..RouteChange::default() };
+            let jump = TopicCommand::SkipRouteVersions { time: UnixMs(1_800_000_000_000) };
+            for command in [TopicCommand::ChangeRoutes(change), jump] {
+                apply(command, SYSTEM, &mut updates, &mut tx).unwrap();
+            }
+        }
+        let versions = Vec::from_iter(updates.iter().map(|(version, _)| *version));
+        assert_eq!(versions, [1, 32_774_400_000_000, 32_774_400_000_001]);
+    }
+}

@@ -17,6 +17,9 @@ const OFFSETS_PER_SECOND: u64 = 8_000_000;
 const VERSIONS_PER_SECOND: u64 = 2;
 /// A counter that is ahead of the clock jumps by the growth of this time.
 const FALLBACK_SECONDS: u64 = 30 * 86_400;
+const DAY_MS: u64 = 86_400_000;
+/// A jump is recognized until the counter has used up the growth of this time. A second jump only wastes numbers.
+const RECOGNIZED_MS: u64 = 100;
 /// Gaps that an event log tells apart.
 const GAPS_MAX: usize = 4;
 
@@ -30,18 +33,23 @@ impl RestoreTime {
         self.raise(restored, SEQUENCES_PER_SECOND)
     }
 
-    /// Whether a sequence number or the counter of an ETag has not made this jump yet.
-    pub(super) fn is_above(self, counter: u64) -> bool {
-        counter < self.raise_sequence(0)
+    /// The time to which a sequence number or the counter of an ETag must jump, or `None` if it has made this jump.
+    ///
+    /// If the counter is ahead of this time, whole days are added. A repeated request therefore recognizes the result.
+    pub(super) fn find_jump(self, counter: u64) -> Option<Self> {
+        // A clock that was never set gives a jump, too.
+        let time = self.0.0.max(ORIGIN_MS + 2 * DAY_MS + self.0.0 % DAY_MS);
+        let Some(lead_ms) = (ORIGIN_MS + counter / (SEQUENCES_PER_SECOND / 1000)).checked_sub(time)
+        else {
+            return Some(Self(UnixMs(time)));
+        };
+        (lead_ms % DAY_MS >= RECOGNIZED_MS)
+            .then_some(Self(UnixMs(time + (lead_ms / DAY_MS + 2) * DAY_MS)))
     }
 
     /// Raises a sequence number or the counter of an ETag, and returns `true`, unless it has made this jump.
     pub fn raise_once(self, counter: &mut u64) -> bool {
-        let must_jump = self.is_above(*counter);
-        if must_jump {
-            *counter = self.raise_sequence(*counter);
-        }
-        must_jump
+        self.find_jump(*counter).map(|time| *counter = time.raise_sequence(*counter)).is_some()
     }
 
     pub(super) fn raise_offset(self, restored: u64) -> u64 {
@@ -150,6 +158,20 @@ mod tests {
     fn numbers_increase_if_the_clock_is_behind() {
         for time in [at(0), at(1), RestoreTime(UnixMs(0))] {
             assert!(time.raise_sequence(5_000_000) > 1 << 40);
+        }
+    }
+
+    #[test]
+    fn a_running_partition_jumps_once_whatever_the_clock_shows() {
+        let ahead = at(400 * 86_400 + 7).raise_sequence(0);
+        for time in [RestoreTime(UnixMs(9_000)), at(0), at(400 * 86_400), at(800 * 86_400)] {
+            for before in [0, 5, ahead] {
+                let mut counter = before;
+                assert!(time.raise_once(&mut counter), "{time:?}, {before}");
+                assert!(counter >= before + 86_400 * SEQUENCES_PER_SECOND, "{time:?}, {before}");
+                counter += 50;
+                assert!(!time.raise_once(&mut counter), "{time:?}, {before}");
+            }
         }
     }
 

@@ -1,7 +1,8 @@
 //! Changes of the leader in states that the simulation rarely reaches.
 
 use ironhub_domain::ids::PartitionId;
-use ironhub_domain::partition::PartitionLayout;
+use ironhub_domain::partition::{PartitionLayout, RestoreTime};
+use ironhub_domain::time::UnixMs;
 use ironhub_domain::topics::*;
 
 use crate::single_shard::SingleShard;
@@ -141,4 +142,18 @@ fn a_late_forward_of_an_earlier_term_or_round_makes_no_envelope_get_skipped() {
         let commit = hub.shard.work(hub.conditions.clone()).unwrap();
         assert_eq!((commit.forwards[0].1.len(), commit.outputs.len()), (postponed, 1 - postponed));
     }
+}
+
+#[test]
+fn after_two_histories_the_stored_serials_jump_once() {
+    let (mut hub, time) = (SingleShard::new(), RestoreTime(UnixMs(1_800_000_000_000)));
+    hub.add_subscriber(login("a", "1"), "t");
+    let serials = [0, 1].map(|_| {
+        hub.shard.skip_lost_serials(time, &PartitionLayout::new(1));
+        hub.wait(1);
+        hub.reload();
+        let TopicRow::Counters(counters) = &hub.disk.rows[&ShardCounters::KEY] else { panic!() };
+        counters.last.0 / 1000
+    });
+    assert_eq!(serials, [32_774_400_000; 2]);
 }

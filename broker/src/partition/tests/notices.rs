@@ -48,6 +48,16 @@ fn notices_after_a_recovery_are_beyond_the_position_of_each_reader() {
 }
 
 #[test]
+fn after_two_histories_the_numbers_of_notices_jump_once() {
+    let mut rig = Rig::new();
+    let jump = || Command::SkipNoticeNumbers { time: UnixMs(1_800_000_000_000) };
+    rig.run(&[create_device("d", 1), send("d", "old", 9), purge("d"), jump()]);
+    rig.run(&[send("d", "new", 9), purge("d"), jump(), send("d", "next", 9), purge("d")]);
+    let first = 32_774_400_000_000;
+    assert_eq!(feedback(&rig, 0, 9), numbered(&[(1, "old"), (first, "new"), (first + 1, "next")]));
+}
+
+#[test]
 fn notices_are_read_in_order_and_deleted_one_by_one() {
     let mut rig = Rig::new();
     rig.run(&[create_device("d", 1), create_device("e", 1)]);

@@ -34,7 +34,7 @@ pub(in crate::partition) fn skip<R: Records>(
     records: &mut R,
 ) -> Outcome {
     let (log, time) = (records.event_log(stream), RestoreTime(time));
-    if time.is_above(log.generation()) {
+    if let Some(time) = time.find_jump(log.generation()) {
         log.skip_lost_numbers(time);
     }
     Outcome::Done

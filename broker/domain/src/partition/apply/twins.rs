@@ -75,7 +75,7 @@ pub(in crate::partition) fn skip<R: Records>(
         None => first_twin(identity, &owner, records)?,
     };
     let time = RestoreTime(time);
-    if time.is_above(twin.etag_counter) {
+    if let Some(time) = time.find_jump(twin.etag_counter) {
         time.raise_twin(&mut twin);
         records.put_twin(identity, &twin)?;
     }
