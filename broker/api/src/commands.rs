@@ -57,6 +57,7 @@ choice!(Command {
     0x21 PatchReported(..patch),
     0x22 MarkDesiredSeen { 1 identity, 2 version },
     0x23 SkipIdentityNumbers { 1 identity, 2 time },
+    0x24 NoteUnconfirmed { 1 identity, 2 unconfirmed as Required },
     0x28 UpdatePresence { 1 identity, 2 presence as Required },
     0x29 NoteTroubles(troubles),
     0x2a ExpireTroubles { 1 identities, 2 now },

@@ -156,11 +156,6 @@ impl LiveSession {
         Ok(*connected)
     }
 
-    /// The newest version of the desired properties that the client has asked for, or 0.
-    pub(super) fn requested_desired(&self) -> u64 {
-        self.inner.lock().state.as_ref().map_or(0, |state| state.requested)
-    }
-
     /// Makes new requests wait, unless `target` has the session. Returns whether the session must be resumed there.
     pub(super) fn detach_unless_at(&self, target: &Target) -> bool {
         let mut inner = self.inner.lock();

@@ -137,7 +137,7 @@ fn apply(inner: &mut Inner, event: SessionEvent) -> Effect {
             Effect::Push(Push::C2d(deliveries))
         }
         (SessionEvent::Desired(notice), Some(state)) => {
-            state.on_notice(notice.version);
+            state.on_desired(notice.version);
             Effect::Push(Push::Desired(notice))
         }
         (SessionEvent::DesiredAfter(version), Some(state)) => {

@@ -166,13 +166,10 @@ impl DeviceSession {
         self.control(Control { seen: Some(version), ..Control::default() });
     }
 
-    /// Reports that the client has disconnected regularly after the hub sent this `$version`. Only a version that the client has
-    /// requested then counts as received. A notification may still have been on its way when the client disconnected.
+    /// Reports that the client has disconnected regularly after the hub sent this `$version`. That is no proof of its arrival, but
+    /// postpones the repetition of missed changes. Cannot fail, like [`Self::set_features`].
     pub fn left_after_desired(&self, version: u64) {
-        let requested = self.live.0.requested_desired();
-        if (1..=version).contains(&requested) {
-            self.saw_desired(requested);
-        }
+        self.control(Control { left_after: Some(version), ..Control::default() });
     }
 
     /// Allows the hub to send `more` additional cloud-to-device messages.

@@ -19,13 +19,11 @@ pub(super) struct SessionState {
     credit: u32,
     /// The newest version of the desired properties that has reached the client, or 0.
     seen: u64,
-    /// The newest one that the client has asked for, by reading its twin or by subscribing, or 0.
-    pub(super) requested: u64,
 }
 
 impl SessionState {
     pub(super) fn new(resume: ResumeSession) -> Self {
-        Self { resume, features: Features::default(), credit: 0, seen: 0, requested: 0 }
+        Self { resume, features: Features::default(), credit: 0, seen: 0 }
     }
 
     pub(super) fn on_control(&mut self, control: &Control) {
@@ -58,14 +56,6 @@ impl SessionState {
         held.drain(..held.len().saturating_sub(C2D_QUEUE_MAX));
     }
 
-    /// The first notification of a subscription is its answer, with the changes that the client has missed.
-    pub(super) fn on_notice(&mut self, version: u64) {
-        if self.features.desired && self.resume.desired_version.is_none() {
-            self.requested = version;
-        }
-        self.on_desired(version);
-    }
-
     /// Notes that the session needs only the changes after this version.
     pub(super) fn on_desired(&mut self, version: u64) {
         self.resume.desired_version = self.features.desired.then_some(version);
@@ -92,7 +82,6 @@ impl SessionState {
                 self.resume.auth = login.auth;
                 self.resume.credential = login.credential;
             }
-            (_, Ok(SessionReply::Twin(twin))) => self.requested = twin.desired_version,
             _ => {}
         }
         reply

@@ -16,6 +16,8 @@ from streams import abort
 DESIRED = "$iothub/twin/PATCH/properties/desired/"
 # More than the time between two inputs that prove an arrival.
 PROOF_SECONDS = 3.5
+# The first pause before missed changes are repeated.
+PAUSE_SECONDS = 30
 
 
 class Relay(socketserver.BaseRequestHandler):
@@ -58,6 +60,11 @@ class OverMqtt:
         self.client = await MqttDevice.login(device)
         await self.client.subscribe(DESIRED + "#", qos=0)
 
+    async def read_twin(self, device):
+        self.client = await MqttDevice.login(device)
+        await self.client.subscribe("$iothub/twin/res/#", qos=0)
+        await self.client.twin("$iothub/twin/GET/?$rid=1a", b"")
+
     async def next_valve(self):
         return json.loads((await self.client.message(DESIRED))[1])["valve"]
 
@@ -76,6 +83,10 @@ class OverAmqp:
         self.client = await RawDevice.connect(device)
         self.twin = await self.client.twin()
         await self.twin.subscribe()
+
+    async def read_twin(self, device):
+        self.client = await RawDevice.connect(device)
+        await (await self.client.twin()).get()
 
     async def next_valve(self):
         return (await self.twin.notification())[1]["valve"]
@@ -130,9 +141,27 @@ async def test_a_change_that_crosses_the_goodbye_arrives_in_the_next_session(hub
     assert await client.next_valve() == "closed"
 
 
+async def test_a_goodbye_confirms_no_answer_to_a_request(hub, balancer):
+    """The hub cannot see whether the client has read an answer. All cases run at once, because each waits for the pause."""
+
+    async def check(protocol, request):
+        device, client = await asyncio.to_thread(hub.device, f"unread-{protocol.__name__}-{request}"), protocol()
+        await set_valve(device, "closed")
+        await getattr(client, request)(device)
+        await asyncio.sleep(0.5)
+        await client.leave()
+        await client.subscribe(device)
+        if request == "subscribe":
+            await asyncio.sleep(PAUSE_SECONDS - 5)
+        assert await client.next_valve() == "closed"
+
+    requests = ("subscribe", "read_twin")
+    await asyncio.gather(*(check(protocol, request) for protocol in (OverMqtt, OverAmqp) for request in requests))
+
+
 @pytest.mark.parametrize("proof", ["goodbye", "later input"])
 @pytest.mark.parametrize("protocol", [OverMqtt, OverAmqp])
-async def test_a_change_that_has_arrived_is_not_repeated(hub, balancer, protocol, proof):
+async def test_a_change_that_has_arrived_is_not_repeated_at_the_next_subscription(hub, balancer, protocol, proof):
     device, client = hub.device(f"got-{protocol.__name__}-{proof[0]}"), protocol()
     if proof == "goodbye":
         await set_valve(device, "closed")

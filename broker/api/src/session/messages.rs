@@ -235,6 +235,8 @@ pub struct Control {
     pub credit: u32,
     /// The client has received the desired properties of this version.
     pub seen: Option<u64>,
+    /// The client has said goodbye after the desired properties of this version had left the hub.
+    pub left_after: Option<u64>,
     /// Responses to direct methods, by call. `None` for a repeated call of which the session does not know whether it ran.
     pub answers: Vec<(u64, Option<MethodAnswer>)>,
     /// With `release` or `end`: locks of cloud-to-device messages that the client will not receive.
@@ -244,7 +246,7 @@ pub struct Control {
     /// The session has ended.
     pub end: bool,
 }
-message!(Control { 1 clear_credit, 2 release, 3 features, 4 credit, 5 seen, 6 answers, 7 end, 8 unsent, 9 stop });
+message!(Control { 1 clear_credit, 2 release, 3 features, 4 credit, 5 seen, 6 answers, 7 end, 8 unsent, 9 stop, 10 left_after });
 
 impl Control {
     /// Merges later controls into this one. The result is the same as executing both in order, except that intermediate
@@ -258,6 +260,7 @@ impl Control {
         self.features = later.features.or(self.features);
         self.credit = self.credit.saturating_add(later.credit);
         self.seen = self.seen.max(later.seen);
+        self.left_after = self.left_after.max(later.left_after);
         self.stop = self.stop.or(later.stop);
         self.end |= later.end;
         if later.release || later.end {

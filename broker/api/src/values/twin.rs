@@ -4,7 +4,7 @@ use ironhub_domain::configuration::{Assignment, AssignmentStatus, Assignments};
 use ironhub_domain::limits::TwinLimits;
 use ironhub_domain::twin::{
     DesiredNotice, Metadata, Object, PatchNumber, RecentPatches, Section, SectionChange, Stamp,
-    Twin, TwinUpdate,
+    Twin, TwinUpdate, Unconfirmed,
 };
 
 use super::identity::parse_path;
@@ -40,8 +40,9 @@ message!(Metadata { 2 stamp as Inline, 4 members as Keyed });
 message!(Section { 1 version, 2 values, 3 metadata });
 message!(Twin {
     1 version, 2 etag_counter, 3 tags, 4 desired as Required, 5 reported as Required,
-    6 desired_seen, 7 assigned as Inline, 9 recent_patches
+    6 desired_seen, 7 assigned as Inline, 9 recent_patches, 10 unconfirmed
 });
+message!(Unconfirmed { 1 version, 2 sessions, 3 ended });
 message!(RecentPatches { 1 session, 2 applied });
 message!(PatchNumber { 1 session, 2 request, 3 unanswered });
 choice!(SectionChange { 1 Patch(..patch), 2 Replace(..values) });

@@ -21,6 +21,7 @@ use crate::partition::records::Records;
 use crate::partition::restore::RestoreTime;
 use crate::registry::{IfMatch, PutDevice, PutMode, PutModule};
 use crate::time::{HubTime, UnixMs};
+use crate::twin::Unconfirmed;
 use crate::upload::{UploadResult, UploadTicket};
 
 /// A replicated change of the records. It contains all times and random values, because applying it must not depend on
@@ -141,6 +142,11 @@ pub enum Command {
         identity: IdentityId,
         /// The `$version` that it has received.
         version: u64,
+    },
+    /// Records that a session has ended without a proof that its missed changes have arrived. Since version 0.3.
+    NoteUnconfirmed {
+        identity: IdentityId,
+        unconfirmed: Unconfirmed,
     },
     /// Creates, updates or deletes rows of a job.
     Job(JobCommand),
@@ -281,6 +287,9 @@ fn dispatch<R: Records>(command: Command, records: &mut R) -> ApplyResult<R> {
         Command::PatchReported(patch) => twins::patch_reported(*patch, records),
         Command::MarkDesiredSeen { identity, version } => {
             twins::mark_desired_seen(&identity, version, records)
+        }
+        Command::NoteUnconfirmed { identity, unconfirmed } => {
+            twins::note_unconfirmed(&identity, unconfirmed, records)
         }
         Command::Job(command) => jobs::apply(command, records),
         Command::Blob(command) => Ok(Outcome::Blob(blob::apply(*command, records.blobs())?)),

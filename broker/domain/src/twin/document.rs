@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 
-use super::RecentPatches;
+use super::{RecentPatches, Unconfirmed};
 use crate::auth::symmetric_keys::BASE64;
 use crate::configuration::Assignments;
 use crate::json::memory::object_bytes;
@@ -42,6 +42,8 @@ pub struct Twin {
     pub reported: Section,
     /// The last `$version` of the desired properties that the device or module has received.
     pub desired_seen: u64,
+    /// Set if a later version was sent as missed changes, but may not have arrived.
+    pub unconfirmed: Option<Unconfirmed>,
     /// The configurations that target this twin.
     pub assigned: Assignments,
     /// The latest reported patches of a session that may repeat them.
@@ -59,6 +61,7 @@ impl Twin {
             desired: Section::new(created),
             reported: Section::new(created),
             desired_seen: 1,
+            unconfirmed: None,
             recent_patches: None,
             assigned: Assignments::default(),
         }

@@ -14,10 +14,12 @@ pub mod size;
 #[cfg(test)]
 mod tests;
 pub mod text;
+mod unconfirmed;
 pub mod update;
 pub mod view;
 
 pub use document::{Object, Section, Twin};
 pub use metadata::{Metadata, Stamp};
 pub use repeats::{PatchNumber, RecentPatches};
+pub use unconfirmed::Unconfirmed;
 pub use update::{DesiredNotice, SectionChange, TwinChange, TwinUpdate};

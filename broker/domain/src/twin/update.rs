@@ -131,6 +131,7 @@ impl Twin {
         let seen = version.min(self.desired.version);
         let is_changed = seen > self.desired_seen;
         self.desired_seen = self.desired_seen.max(seen);
+        self.unconfirmed.take_if(|unconfirmed| is_changed && unconfirmed.version <= seen);
         is_changed
     }
 }

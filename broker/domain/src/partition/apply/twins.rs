@@ -11,7 +11,7 @@ use crate::partition::payloads::{PatchReported, UpdateTwin};
 use crate::partition::records::Records;
 use crate::partition::restore::RestoreTime;
 use crate::time::UnixMs;
-use crate::twin::{Twin, TwinChange};
+use crate::twin::{Twin, TwinChange, Unconfirmed};
 
 pub(in crate::partition) fn update<R: Records>(
     command: UpdateTwin,
@@ -56,6 +56,21 @@ pub(in crate::partition) fn mark_desired_seen<R: Records>(
         && twin.mark_desired_seen(version)
     {
         records.put_twin_properties(identity, &twin);
+    }
+    Ok(Outcome::Done)
+}
+
+/// Ignores deleted identities, and versions that are no longer the missed ones.
+pub(in crate::partition) fn note_unconfirmed<R: Records>(
+    identity: &IdentityId,
+    unconfirmed: Unconfirmed,
+    records: &mut R,
+) -> ApplyResult<R> {
+    if let Some(twin) = records.twin(identity)?
+        && twin.desired.version == unconfirmed.version
+        && twin.desired_seen < unconfirmed.version
+    {
+        records.put_twin_properties(identity, &Twin { unconfirmed: Some(unconfirmed), ..twin });
     }
     Ok(Outcome::Done)
 }

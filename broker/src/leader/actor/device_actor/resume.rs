@@ -56,7 +56,7 @@ impl DeviceActor {
             Some(version) => self.twins.on_resumed(&self.identities, &session, version)?,
             None => {
                 // A broken link may have lost the notification that the subscription has caused.
-                self.twins.on_session_end(module);
+                self.twins.on_session_end(&self.identities, module);
                 Ok(())
             }
         };

@@ -180,6 +180,9 @@ impl DeviceActor {
         if let Some(version) = seen {
             self.twins.mark_seen(&self.identities, module, version);
         }
+        if let Some(version) = control.left_after {
+            self.twins.on_goodbye(module, version);
+        }
         if let Some(reason) = stop {
             return self.stop_session(key, reason, end, ctx);
         }
@@ -234,12 +237,8 @@ impl DeviceActor {
             let pushed = self.methods.on_subscribed(&self.identities, session);
             self.close_if_slow(module, pushed, ctx);
         }
-        if features.desired
-            && !before.desired
-            && let Some(session) = self.sessions.current(module)
-        {
-            let pushed = self.twins.on_subscribed(&self.identities, session);
-            self.close_if_slow(module, pushed, ctx);
+        if !before.desired {
+            self.send_missed_desired(module, ctx);
         }
     }
 
@@ -364,7 +363,7 @@ impl DeviceActor {
         if let Some(sent) = self.c2d.on_session_end(&session, reason) {
             self.release_c2d(module, sent, ctx);
         }
-        self.twins.on_session_end(module);
+        self.twins.on_session_end(&self.identities, module);
         self.methods.on_session_end(module);
         for successor in session.into_successors() {
             self.connect(successor, ctx);

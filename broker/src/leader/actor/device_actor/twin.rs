@@ -16,10 +16,10 @@ use ironhub_domain::twin::{DesiredNotice, PatchNumber, Twin, TwinChange, TwinUpd
 use super::{Ctx, DeviceActor};
 use crate::device_log::{self, Event, Report};
 use crate::leader::actor::reply::Reply;
-use crate::leader::actor::twin::ConfigurationRun;
 use crate::leader::actor::twin::changes::{
     encode_job_update, encode_reported, encode_update, into_change,
 };
+use crate::leader::actor::twin::{ConfigurationRun, Pause};
 use crate::leader::context::Turn;
 use crate::partition::records;
 
@@ -198,6 +198,23 @@ impl DeviceActor {
         {
             let pushed = self.twins.notify(session, twin, notice);
             self.close_if_slow(module, pushed, ctx);
+        }
+    }
+
+    /// Sends the changes that a subscribed session has missed, now or after their pause.
+    pub(super) fn send_missed_desired(&mut self, module: Option<&ModuleId>, ctx: &mut Ctx) {
+        let session = self.sessions.current(module).filter(|session| session.features().desired);
+        let Some(session) = session else { return };
+        match self.twins.send_missed(&self.identities, session) {
+            Ok(Some(Pause { time, cancelled })) => {
+                let (pause, module) = (tokio::time::timeout(time, cancelled), module.cloned());
+                ctx.spawn(wrap_future(pause).map(move |ended, actor: &mut Self, ctx| {
+                    if ended.is_err() {
+                        actor.send_missed_desired(module.as_ref(), ctx);
+                    }
+                }));
+            }
+            pushed => self.close_if_slow(module, pushed.map(drop), ctx),
         }
     }
 

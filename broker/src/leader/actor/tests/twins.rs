@@ -6,6 +6,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use ironhub_domain::HubError;
 use ironhub_domain::hub_settings::HubSettings;
+use ironhub_domain::version::ClusterVersion;
 use serde_json::{Value, json};
 
 use crate::hub::test_hub::*;
@@ -106,6 +107,45 @@ fn unconfirmed_changes_are_sent_again_in_the_next_session() {
         let client = hub.connect_for(DESIRED).await;
         hub.set_desired(device(), r#"{"c":3}"#).await;
         assert_eq!(json(&client.next_desired().await.body), json!({ "c": 3, "$version": 4 }));
+    });
+}
+
+#[test]
+fn after_three_unconfirmed_sessions_missed_changes_pause_until_the_next_change() {
+    run(|| async {
+        let disks = Disks::new();
+        let hub = TestHub::with_devices(&disks, ["d"]).await;
+        hub.system().adopt_version(ClusterVersion::V0_3);
+        hub.set_desired(device(), r#"{"a":1,"b":2}"#).await;
+        for _ in 0..3 {
+            assert_eq!(hub.connect_for(DESIRED).await.next_desired().await.version, 2);
+        }
+        while hub.twin_view(device()).await.twin.unconfirmed.is_none_or(|it| it.sessions < 3) {
+            tokio::task::yield_now().await;
+        }
+        let hub = hub.restart_from(&disks).await;
+        let client = hub.connect_for(DESIRED).await;
+        twin(&client).await;
+        assert!(client.sink.is_empty());
+        hub.set_desired(device(), r#"{"b":null}"#).await;
+        assert_eq!(json(&client.next_desired().await.body), json!({ "b": null, "$version": 3 }));
+        assert_eq!(json(&client.next_desired().await.body), json!({ "a": 1, "$version": 3 }));
+    });
+}
+
+#[test]
+fn a_proven_read_of_the_twin_ends_the_pause_without_a_repetition() {
+    run_with_hub(async |hub| {
+        hub.set_desired(device(), r#"{"a":1}"#).await;
+        let client = hub.connect_for(DESIRED).await;
+        client.session.left_after_desired(client.next_desired().await.version);
+        drop(client);
+        let client = hub.connect_for(DESIRED).await;
+        client.session.saw_desired(twin(&client).await.desired_version);
+        hub.set_desired(device(), r#"{"b":2}"#).await;
+        assert_eq!(json(&client.next_desired().await.body), json!({ "b": 2, "$version": 3 }));
+        twin(&client).await;
+        assert!(client.sink.is_empty());
     });
 }
 

@@ -6,15 +6,20 @@
 pub(super) mod changes;
 mod configurations;
 
+use std::time::Duration;
+
 use ironhub_api::session::SessionEvent;
 use ironhub_domain::HubError;
 use ironhub_domain::ids::ModuleId;
 use ironhub_domain::partition::Command;
-use ironhub_domain::twin::{DesiredNotice, Twin};
+use ironhub_domain::twin::{DesiredNotice, Twin, Unconfirmed};
+use ironhub_domain::version::ClusterVersion;
+use tokio::sync::oneshot;
 
 use super::identities::{Identities, report_unreadable};
 use super::per_identity::PerIdentity;
 use super::sessions::{ActorSession, SlowSession};
+use crate::clock::now;
 
 pub(super) use configurations::ConfigurationRun;
 
@@ -26,36 +31,81 @@ pub(super) struct Twins(PerIdentity<DesiredVersions>);
 struct DesiredVersions {
     /// The newest `$version` that was sent to the live session since it subscribed.
     sent: u64,
-    /// The newest `$version` that the client has received, as far as this actor knows. The record is updated shortly
-    /// afterwards.
+    receipt: Option<Box<Receipt>>,
+}
+
+/// What the actor knows about the arrival of changes. The record is updated shortly afterwards.
+#[derive(Default)]
+struct Receipt {
+    /// The newest `$version` that the client has received.
     seen: u64,
+    unconfirmed: Unconfirmed,
+    missed: Option<Missed>,
+}
+
+/// What has happened to the missed changes in the live session.
+enum Missed {
+    /// They wait for the end of a [`Pause`].
+    Postponed {
+        _pause: oneshot::Sender<()>,
+    },
+    Sent {
+        version: u64,
+        said_goodbye: bool,
+    },
+}
+
+/// The time after which [`Twins::send_missed`] must be called again.
+pub(super) struct Pause {
+    pub(super) time: Duration,
+    /// Resolves if the call is no longer needed.
+    pub(super) cancelled: oneshot::Receiver<()>,
+}
+
+impl DesiredVersions {
+    /// Returns whether missed changes were waiting.
+    fn cancel_pause(&mut self) -> bool {
+        let is_postponed = |missed: &mut Missed| matches!(missed, Missed::Postponed { .. });
+        self.receipt.as_mut().is_some_and(|it| it.missed.take_if(is_postponed).is_some())
+    }
 }
 
 impl Twins {
-    /// Sends the changes of desired properties that the identity has missed.
-    pub(super) fn on_subscribed(
+    /// Sends a subscribed session the changes of desired properties that it has missed, unless they must wait.
+    pub(super) fn send_missed(
         &mut self,
         identities: &Identities,
         session: &ActorSession,
-    ) -> Result<(), SlowSession> {
+    ) -> Result<Option<Pause>, SlowSession> {
         let mut twin = match identities.load_twin(session.module()) {
             Ok(twin) => twin,
             Err(error) => {
                 report_unreadable("a twin", &error);
-                return Ok(());
+                return Ok(None);
             }
         };
         let versions = self.0.get_or_default(session.module());
-        twin.mark_desired_seen(versions.seen);
+        versions.cancel_pause();
+        twin.mark_desired_seen(versions.receipt.as_ref().map_or(0, |receipt| receipt.seen));
         // Changes that were already sent to this session have not been missed.
         twin.mark_desired_seen(versions.sent);
-        versions.sent = twin.desired.version;
-        if let Some(notice) = twin.missed_notice()
-            && identities.context().facts().settings.load().notify_at_reconnect
-        {
-            return session.push(SessionEvent::Desired(notice));
-        }
-        session.push(SessionEvent::DesiredAfter(twin.desired.version))
+        let version = twin.desired.version;
+        versions.sent = version;
+        let is_wanted = identities.context().facts().settings.load().notify_at_reconnect;
+        let Some(notice) = twin.missed_notice().filter(|_| is_wanted) else {
+            return session.push(SessionEvent::DesiredAfter(version)).map(|()| None);
+        };
+        let receipt = versions.receipt.get_or_insert_default();
+        receipt.unconfirmed = receipt.unconfirmed.max(twin.unconfirmed.unwrap_or_default());
+        let Some(time) = receipt.unconfirmed.remaining_pause(version, now()) else {
+            receipt.missed = Some(Missed::Sent { version, said_goodbye: false });
+            return session.push(SessionEvent::Desired(notice)).map(|()| None);
+        };
+        let (_pause, cancelled) = oneshot::channel();
+        receipt.missed = Some(Missed::Postponed { _pause });
+        versions.sent = twin.desired_seen;
+        session.push(SessionEvent::DesiredAfter(versions.sent))?;
+        Ok(Some(Pause { time, cancelled }))
     }
 
     /// Sends the changes that a resumed session has missed since `version`.
@@ -86,16 +136,19 @@ impl Twins {
         if notice.version <= versions.sent {
             return Ok(());
         }
+        if versions.cancel_pause() {
+            // The client probably has the earlier changes, and only the patch names deleted keys.
+            session.push(SessionEvent::Desired(notice.clone()))?;
+        }
         if notice.version != versions.sent + 1 {
-            // A change with an unknown outcome was not sent. The complete section makes up for it.
+            // Postponed changes, or one with an unknown outcome, were not sent. The complete section makes up for it.
             notice = Twin { desired_seen: 0, ..twin.clone() }.missed_notice().unwrap_or(notice);
         }
         versions.sent = notice.version;
         session.push(SessionEvent::Desired(notice))
     }
 
-    /// Stores the version that the client has received. No caller waits for this: if the update is lost, the client
-    /// receives the same changes again.
+    /// Stores the version that the client has received.
     pub(super) fn mark_seen(
         &mut self,
         identities: &Identities,
@@ -106,20 +159,42 @@ impl Twins {
         // The version can be too high if it belongs to a deleted identity with the same id.
         let version = version.min(twin.desired.version);
         let versions = self.0.get_or_default(module);
-        versions.seen = versions.seen.min(twin.desired.version).max(version);
+        if version == twin.desired.version && versions.cancel_pause() {
+            versions.sent = version;
+        }
         if version > twin.desired_seen {
-            let mark = Command::MarkDesiredSeen { identity: identities.id(module), version };
-            identities.propose(&mark, |outcome| {
-                if let Err(error) = outcome {
-                    tracing::debug!(%error, "failed to store the received version of desired properties");
-                }
-            });
+            let receipt = versions.receipt.get_or_insert_default();
+            receipt.seen = receipt.seen.min(twin.desired.version).max(version);
+            store(
+                identities,
+                &Command::MarkDesiredSeen { identity: identities.id(module), version },
+            );
         }
     }
 
-    pub(super) fn on_session_end(&mut self, module: Option<&ModuleId>) {
-        if let Some(versions) = self.0.get_mut(module) {
-            versions.sent = 0;
+    /// Notes that the client has said goodbye after `last` had left the hub.
+    pub(super) fn on_goodbye(&mut self, module: Option<&ModuleId>, last: u64) {
+        let receipt = self.0.get_mut(module).and_then(|versions| versions.receipt.as_mut());
+        if let Some(Missed::Sent { version, said_goodbye }) =
+            receipt.and_then(|it| it.missed.as_mut())
+        {
+            *said_goodbye = *version <= last;
+        }
+    }
+
+    pub(super) fn on_session_end(&mut self, identities: &Identities, module: Option<&ModuleId>) {
+        let Some(versions) = self.0.get_mut(module) else { return };
+        versions.sent = 0;
+        if let Some(receipt) = &mut versions.receipt
+            && let Some(Missed::Sent { version, said_goodbye }) = receipt.missed.take()
+            && receipt.seen < version
+        {
+            let unconfirmed = receipt.unconfirmed.after_session(version, said_goodbye, now());
+            receipt.unconfirmed = unconfirmed;
+            if identities.context().partition().cluster_version() >= ClusterVersion::V0_3 {
+                let identity = identities.id(module);
+                store(identities, &Command::NoteUnconfirmed { identity, unconfirmed });
+            }
         }
     }
 
@@ -130,4 +205,13 @@ impl Twins {
     pub(super) fn on_module_deleted(&mut self, module: &ModuleId) {
         self.0.take(Some(module));
     }
+}
+
+/// No caller waits for this: if the update is lost, the client receives the same changes again.
+fn store(identities: &Identities, receipt: &Command) {
+    identities.propose(receipt, |outcome| {
+        if let Err(error) = outcome {
+            tracing::debug!(%error, "failed to store the received version of desired properties");
+        }
+    });
 }
