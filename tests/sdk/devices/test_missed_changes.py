@@ -141,7 +141,7 @@ async def test_a_change_that_crosses_the_goodbye_arrives_in_the_next_session(hub
     assert await client.next_valve() == "closed"
 
 
-async def test_a_goodbye_confirms_no_answer_to_a_request(hub, balancer):
+async def test_a_goodbye_confirms_no_answer_to_a_request(hub):
     """The hub cannot see whether the client has read an answer. All cases run at once, because each waits for the pause."""
 
     async def check(protocol, request):
