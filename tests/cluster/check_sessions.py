@@ -170,15 +170,13 @@ def check_reported(sessions, requests):
 
 
 def check_desired(sessions, requests):
-    """A connection gets the versions of desired properties in order. Only the complete section may skip versions, or
-    follow the patch of its own version, as it does when a change ends a pause."""
+    """A connection gets the versions of desired properties in order. Only the complete section may skip versions."""
     problems = []
     notified = select(requests, "notified")
     for device, notes in notified.items():
         for first, second in pairwise(notes):
             old, new = first["value"]["version"], second["value"]["version"]
-            is_later = new > old or new == old and not first["value"]["complete"]
-            is_next = new == old + 1 or is_later and second["value"]["complete"]
+            is_next = new == old + 1 or new > old and second["value"]["complete"]
             if not is_next and sessions.find(device, first["t"], second["t"]):
                 problems.append(f"{device}: desired version {new} follows {old}, {sessions.describe(second['t'])}")
     return shorten(problems), {"notifications": sum(map(len, notified.values()))}
