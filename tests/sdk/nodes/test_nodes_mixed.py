@@ -39,8 +39,13 @@ def exchange(device, program, service, files, events):
         program.send({"body": body, "app": []})
     until(lambda: [eventhub.body(event) for event in events.wait_for(device.id, 10)[-10:]] == bodies, "the telemetry")
 
+    before = service.twin(device).properties.desired
     version = service.patch_desired(device, {"node": node}).properties.desired["$version"]
-    assert program.desired.take() == {"node": node, "$version": version}
+    notice = program.desired.take()
+    # The previous session may have been too short to prove the arrival of its change.
+    if notice == {"node": before.get("node"), "$version": version - 1}:
+        notice = program.desired.take()
+    assert notice == {"node": node, "$version": version}
     assert program.twin()["desired"]["node"] == node
     program.report({"node": node})
     twin = service.twin(device)
