@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import subprocess
+from contextlib import suppress
 
 import pytest
 
@@ -113,7 +114,13 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     single.start()
     (loss,) = until(lambda: list_losses(single), "the problem appears without a reader")
     assert "restore" not in cli(single, "status", expect=1).stdout
-    assert "restore" not in cli(single, "cluster", "status", expect=1).stderr
+
+    def refuse_cluster_status():
+        with suppress(AssertionError):
+            return cli(single, "cluster", "status", expect=1).stderr
+
+    refusal = until(refuse_cluster_status, "the next round of the status has the damage")
+    assert "damaged data" in refusal and "restore" not in refusal
     assert "are damaged" in cli(single, "cluster", "verify", expect=1).stderr
     created = backup(single, "create", tmp_path / "hub.backup", "--json", expect=1)
 
