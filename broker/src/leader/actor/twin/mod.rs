@@ -34,7 +34,7 @@ struct DesiredVersions {
     receipt: Option<Box<Receipt>>,
 }
 
-/// What the actor knows about the arrival of changes. The record is updated shortly afterwards.
+/// The known arrivals of changes. The record is updated shortly afterwards.
 #[derive(Default)]
 struct Receipt {
     /// The newest `$version` that the client has received.
@@ -43,7 +43,7 @@ struct Receipt {
     missed: Option<Missed>,
 }
 
-/// What has happened to the missed changes in the live session.
+/// The state of the missed changes in the live session.
 enum Missed {
     /// They wait for the end of a [`Pause`].
     Postponed {
