@@ -1,6 +1,8 @@
 """Tests twins with each device SDK over each transport: reading, reported properties and notifications of desired
 properties."""
 
+import time
+
 import pytest
 from msrest.exceptions import HttpOperationError
 
@@ -87,6 +89,10 @@ def test_missed_desired_changes_arrive_on_the_next_subscription(hub, service, st
     program = start(kind, device)
     program.watch()
     assert program.desired.take() == {"b": {"c": 1, "d": 2}, "e": 3, "$version": version}
+    # Two packets, 3 s apart, prove the arrival.
+    program.report({"got": 1})
+    time.sleep(3.2)
+    program.report({"got": 2})
     program.close()
     # The device missed no change this time, so the next notification is the next change.
     program = start(kind, device)

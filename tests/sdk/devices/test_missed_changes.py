@@ -55,7 +55,12 @@ def balancer(hub, monkeypatch):
         server.shutdown()
 
 
-class OverMqtt:
+class Firmware:
+    async def next_valve(self):
+        return (await self.next_notice())["valve"]
+
+
+class OverMqtt(Firmware):
     async def subscribe(self, device):
         self.client = await MqttDevice.login(device)
         await self.client.subscribe(DESIRED + "#", qos=0)
@@ -65,8 +70,8 @@ class OverMqtt:
         await self.client.subscribe("$iothub/twin/res/#", qos=0)
         await self.client.twin("$iothub/twin/GET/?$rid=1a", b"")
 
-    async def next_valve(self):
-        return json.loads((await self.client.message(DESIRED))[1])["valve"]
+    async def next_notice(self):
+        return json.loads((await self.client.message(DESIRED))[1])
 
     def send_something(self):
         self.client.send(b"\xc0\x00")
@@ -78,7 +83,7 @@ class OverMqtt:
         await self.client.disconnect()
 
 
-class OverAmqp:
+class OverAmqp(Firmware):
     async def subscribe(self, device):
         self.client = await RawDevice.connect(device)
         self.twin = await self.client.twin()
@@ -88,8 +93,8 @@ class OverAmqp:
         self.client = await RawDevice.connect(device)
         await (await self.client.twin()).get()
 
-    async def next_valve(self):
-        return (await self.twin.notification())[1]["valve"]
+    async def next_notice(self):
+        return (await self.twin.notification())[1]
 
     def send_something(self):
         self.client.connection.send_frame(0, b"")
@@ -157,6 +162,24 @@ async def test_a_goodbye_confirms_no_answer_to_a_request(hub):
 
     requests = ("subscribe", "read_twin")
     await asyncio.gather(*(check(protocol, request) for protocol in (OverMqtt, OverAmqp) for request in requests))
+
+
+@pytest.mark.parametrize("protocol", [OverMqtt, OverAmqp])
+async def test_firmware_that_ignores_known_versions_gets_a_postponed_change_with_the_next_one(hub, protocol):
+    device, client = hub.device(f"postponed-{protocol.__name__}"), protocol()
+
+    async def patch(**desired):
+        await asyncio.to_thread(hub.registry.update_twin, device, {"properties": {"desired": desired}})
+
+    await patch(valve="closed", fan="on")
+    await client.subscribe(device)
+    await asyncio.sleep(0.5)
+    await client.leave()
+    await client.subscribe(device)
+    await patch(lamp="on", fan=None)
+    await patch(lamp="off")
+    assert await client.next_notice() == {"valve": "closed", "lamp": "on", "fan": None, "$version": 3}
+    assert await client.next_notice() == {"lamp": "off", "$version": 4}
 
 
 @pytest.mark.parametrize("proof", ["goodbye", "later input"])

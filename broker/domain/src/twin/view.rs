@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde_json::Value;
 
 use crate::twin::document::{Object, Section, Twin};
+use crate::twin::merge::merge;
 use crate::twin::text::json_text;
 use crate::twin::update::DesiredNotice;
 
@@ -39,6 +40,14 @@ impl Twin {
     /// (device-protocols.md 7.3).
     pub fn missed_notice(&self) -> Option<DesiredNotice> {
         (self.desired.version > self.desired_seen).then(|| self.desired.notice())
+    }
+
+    /// The notification of a change for a device that may lack earlier ones: all desired properties, and `null` for those that
+    /// the change deletes. It must be a single notification, because firmware may ignore a second one with the same version.
+    pub fn complete_notice(&self, change: &DesiredNotice) -> DesiredNotice {
+        let mut properties = serde_json::from_slice(&change.body).unwrap_or_default();
+        merge(&mut properties, self.desired.values.clone());
+        DesiredNotice::new(&properties, self.desired.version)
     }
 }
 

@@ -116,7 +116,7 @@ fn after_three_unconfirmed_sessions_missed_changes_pause_until_the_next_change()
         let disks = Disks::new();
         let hub = TestHub::with_devices(&disks, ["d"]).await;
         hub.system().adopt_version(ClusterVersion::V0_3);
-        hub.set_desired(device(), r#"{"a":1,"b":2}"#).await;
+        hub.set_desired(device(), r#"{"a":1,"b":2,"c":{"d":3,"e":4}}"#).await;
         for _ in 0..3 {
             assert_eq!(hub.connect_for(DESIRED).await.next_desired().await.version, 2);
         }
@@ -127,9 +127,11 @@ fn after_three_unconfirmed_sessions_missed_changes_pause_until_the_next_change()
         let client = hub.connect_for(DESIRED).await;
         twin(&client).await;
         assert!(client.sink.is_empty());
-        hub.set_desired(device(), r#"{"b":null}"#).await;
-        assert_eq!(json(&client.next_desired().await.body), json!({ "b": null, "$version": 3 }));
-        assert_eq!(json(&client.next_desired().await.body), json!({ "a": 1, "$version": 3 }));
+        hub.set_desired(device(), r#"{"b":null,"c":{"d":null}}"#).await;
+        let all = json!({ "a": 1, "b": null, "c": { "d": null, "e": 4 }, "$version": 3 });
+        assert_eq!(json(&client.next_desired().await.body), all);
+        hub.set_desired(device(), r#"{"f":5}"#).await;
+        assert_eq!(json(&client.next_desired().await.body), json!({ "f": 5, "$version": 4 }));
     });
 }
 

@@ -136,13 +136,10 @@ impl Twins {
         if notice.version <= versions.sent {
             return Ok(());
         }
-        if versions.cancel_pause() {
-            // The client probably has the earlier changes, and only the patch names deleted keys.
-            session.push(SessionEvent::Desired(notice.clone()))?;
-        }
+        versions.cancel_pause();
         if notice.version != versions.sent + 1 {
-            // Postponed changes, or one with an unknown outcome, were not sent. The complete section makes up for it.
-            notice = Twin { desired_seen: 0, ..twin.clone() }.missed_notice().unwrap_or(notice);
+            // Postponed changes, or one with an unknown outcome, were not sent.
+            notice = twin.complete_notice(&notice);
         }
         versions.sent = notice.version;
         session.push(SessionEvent::Desired(notice))
