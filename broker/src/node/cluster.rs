@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use ironhub_api::replies::Json;
-use ironhub_api::replies::cluster::{ClusterStatus, Moves, NodeState};
+use ironhub_api::replies::cluster::{ClusterStatus, Moves, NodeState, list_problems};
 use ironhub_api::wire;
 use ironhub_cluster::partition::GroupStatus;
 use ironhub_cluster::placement::ReplicaState;
@@ -250,6 +250,18 @@ impl Cluster {
         status
     }
 
+    /// The status for operators. That of the last round can be a second old, so all nodes must confirm that it has no problems.
+    pub(super) async fn confirmed_status(&self) -> ClusterStatus {
+        let status = self.current_status().await;
+        if list_problems(&status).is_empty()
+            && let Some(newer) = self.survey(true, status.moves.clone()).await
+            && !list_problems(&newer).is_empty()
+        {
+            return newer;
+        }
+        status
+    }
+
     /// Asks the system leader, or all nodes if there is none.
     async fn fetch_status(&self) -> Option<ClusterStatus> {
         if let Some(leader) = self.replicas.leader()
@@ -257,12 +269,17 @@ impl Cluster {
         {
             return Some(status);
         }
+        self.survey(false, Moves::default()).await
+    }
+
+    /// Builds a status from new reports of all nodes. Only the system leader knows the arguments.
+    async fn survey(&self, is_ready: bool, moves: Moves) -> Option<ClusterStatus> {
         let (membership, _) = self.members.load().ok()??;
         let (table, _) = PlacementTable::load(&**self.replicas.store()).ok()?;
         let layout = self.replicas.load_layout();
         let reports = self.reports(&membership).await;
         let survey = Survey::new(&membership, &reports, self.replicas.device_partitions());
-        Some(status::cluster(false, &survey, &table, Moves::default(), layout.as_ref()))
+        Some(status::cluster(is_ready, &survey, &table, moves, layout.as_ref()))
     }
 
     pub(super) fn node_states(&self) -> BTreeMap<NodeId, NodeState> {

@@ -60,6 +60,16 @@ async def test_drained_node_leads_nothing_and_keeps_its_clients(hub, devices, ro
         hub.at(others[1]).until_succeeds("node", "undrain", number)
 
 
+def test_the_status_of_the_cluster_fails_as_soon_as_a_node_is_dead(hub, roles):
+    number, others = roles
+    for other in others:
+        hub.at(other).until_succeeds("cluster", "status")
+    hub.nodes[number - 1].kill()
+    for other in others:
+        result = hub.at(other).run("cluster", "status")
+        assert result.returncode == 1, result.stdout
+
+
 def cork(writer):
     """Sends all further data in one segment, when the connection ends. Many small segments can fill the receive buffer of a paused
     node. The end of the connection then arrives only after the node has read the login, and the node cannot know of it in time."""

@@ -1,5 +1,7 @@
 //! The replies of `/cluster` (docs/operations/cluster.md), and the rule that says whether a node can stop.
 
+mod problems;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use ironhub_domain::ids::{NodeId, PartitionId};
@@ -8,6 +10,8 @@ use ironhub_domain::partition::{DoublingPhase, UnreadPartitions};
 use ironhub_domain::time::UnixMs;
 use ironhub_domain::version::ClusterVersion;
 use serde::{Deserialize, Serialize};
+
+pub use problems::list_problems;
 
 /// `GET /cluster`. The lists are empty on a node that has not joined a hub yet.
 ///

@@ -56,7 +56,7 @@ impl ClusterControl for Control {
     }
 
     async fn status(&self) -> ClusterStatus {
-        self.0.current_status().await
+        self.0.confirmed_status().await
     }
 
     async fn drain(&self, node: NodeId, draining: bool, stops: bool) -> Result<(), HubError> {

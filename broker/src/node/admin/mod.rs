@@ -88,7 +88,7 @@ impl Admin {
     /// The state of the cluster.
     pub(super) async fn status(self: Arc<Self>) -> ClusterStatus {
         match self.cluster.get() {
-            Some(cluster) => cluster.current_status().await,
+            Some(cluster) => cluster.confirmed_status().await,
             None => ClusterStatus { removed: self.removed, ..ClusterStatus::default() },
         }
     }

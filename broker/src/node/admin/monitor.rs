@@ -134,7 +134,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
 }
 
 pub(crate) async fn read_status(cluster: &Cluster) -> Result<Monitoring, HubError> {
-    let status = cluster.current_status().await;
+    let status = cluster.confirmed_status().await;
     cluster.monitor().follow_nodes(cluster.node_states());
     let NodeReplies { replies, missing } =
         cluster.call_all(ReadMonitor { is_brief: false }).await?;
