@@ -5,6 +5,7 @@ mod consumer;
 mod position;
 mod show;
 
+use std::collections::HashMap;
 use std::io::Write;
 
 use clap::Args;
@@ -89,8 +90,19 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
     ));
     let colored = colored_stdout();
     let mut left = args.count;
+    let mut expected = HashMap::new();
     while left != Some(0) {
         let event = consumer.next().await?;
+        if let Some(sequence) = event.sequence()
+            && let Some(first) = expected.insert(event.partition, sequence.saturating_add(1))
+            && first < sequence
+        {
+            eprintln!(
+                "partition {} has no events {first} to {}; `ironhub loss list` says whether they were lost",
+                event.partition,
+                sequence - 1
+            );
+        }
         if !event.is_from(&args.device) || !event.contains(&args.contains) {
             continue;
         }

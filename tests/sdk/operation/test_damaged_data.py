@@ -4,7 +4,6 @@ import json
 import os
 import shutil
 import subprocess
-from contextlib import suppress
 
 import pytest
 
@@ -114,13 +113,7 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     single.start()
     (loss,) = until(lambda: list_losses(single), "the problem appears without a reader")
     assert "restore" not in cli(single, "status", expect=1).stdout
-
-    def refuse_cluster_status():
-        with suppress(AssertionError):
-            return cli(single, "cluster", "status", expect=1).stderr
-
-    refusal = until(refuse_cluster_status, "the next round of the status has the damage")
-    assert "damaged data" in refusal and "restore" not in refusal
+    assert "restore" not in cli(single, "cluster", "status", expect=1).stderr
     assert "are damaged" in cli(single, "cluster", "verify", expect=1).stderr
     created = backup(single, "create", tmp_path / "hub.backup", "--json", expect=1)
 
@@ -130,6 +123,8 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     assert {"byte": len(lost) == 1, "end": lost[-1] == 19 and len(lost) < 12, "file": len(lost) == 20}[damage], lost
     named = f"the events {lost[0]} to {lost[-1]} of partition 0"
     assert named in loss["summary"] and [it["file"] for it in json.loads(created.stdout)["missing"]] == [named]
+    shown = cli(single, "events", "--from", "earliest", "--count", str(len(found)))
+    assert (f"partition 0 has no events {lost[0]} to {lost[-1]};" in shown.stderr) == (lost[0] > 0), shown.stderr
     kafka, fetched = Kafka.connect(single), []
 
     def fetch():

@@ -17,7 +17,7 @@ const BINARY_BYTES_SHOWN: usize = 32;
 /// A received event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ReceivedEvent {
-    partition: PartitionId,
+    pub(super) partition: PartitionId,
     annotations: Map,
     properties: Properties,
     application: Map,
@@ -145,7 +145,7 @@ impl ReceivedEvent {
         self.annotations.text("iothub-connection-device-id").unwrap_or_default().to_owned()
     }
 
-    fn sequence(&self) -> Option<i64> {
+    pub(super) fn sequence(&self) -> Option<i64> {
         self.annotations.get("x-opt-sequence-number").and_then(Value::as_integer)
     }
 
