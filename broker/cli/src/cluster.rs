@@ -55,7 +55,7 @@ Move the data of node 5 to the other nodes, and remove it:
 #[derive(Clone, Debug, Subcommand)]
 #[command(after_help = CLUSTER_EXAMPLES)]
 pub enum ClusterCommand {
-    /// Show nodes and partitions; exit with 1 if a node, leader, replica or copy of a file is missing
+    /// Show nodes and partitions; exit with 1 if a node, leader, replica or copy of a file is missing, or data is damaged
     Status(ReportArgs),
     /// Compare the data of all replicas and repair damaged files; exit with 1 if a difference remains
     Verify(ReportArgs),

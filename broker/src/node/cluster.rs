@@ -28,6 +28,7 @@ use super::members::membership::Membership;
 use super::peers::calls::{GetCluster, GetReport, LeaderStatus, ReadView, ReplicaReport, Report};
 use super::peers::handler::NodeCall;
 use super::peers::network::Neighbors;
+use super::replicas::damage::RecordedDamage;
 use super::replicas::survey::Survey;
 use super::replicas::table::PlacementTable;
 use super::replicas::{Replicas, files};
@@ -58,6 +59,7 @@ pub(crate) struct Cluster {
     monitor: NodeMonitor,
     hub: HubHandles,
     overview: Overview,
+    recorded_damage: tokio::sync::Mutex<RecordedDamage>,
     is_stopping: AtomicBool,
 }
 
@@ -114,6 +116,7 @@ impl Cluster {
             monitor: NodeMonitor::new(metrics),
             hub,
             overview: Overview::default(),
+            recorded_damage: tokio::sync::Mutex::default(),
             is_stopping: AtomicBool::new(false),
         })
     }
@@ -160,6 +163,10 @@ impl Cluster {
 
     pub(super) fn hub(&self) -> &HubHandles {
         &self.hub
+    }
+
+    pub(super) fn recorded_damage(&self) -> &tokio::sync::Mutex<RecordedDamage> {
+        &self.recorded_damage
     }
 
     pub(super) fn begin_stop(&self) {

@@ -36,6 +36,7 @@ struct Damage {
     groups: BTreeSet<GroupId>,
     only_copies: BTreeSet<GroupId>,
     skipped: BTreeMap<Vec<u8>, SkippedRows>,
+    files: BTreeSet<String>,
 }
 
 impl DamagedGroups {
@@ -86,6 +87,20 @@ impl DamagedGroups {
             }
         }
         skipped.insert(key.clone(), SkippedRows { group, key, reason, time: Instant::now() });
+    }
+
+    /// Notes that a segment file has damage. A store reads the files that were noted before it opens, and so finds it at once.
+    pub fn note_file(&self, name: String) {
+        self.0.lock().files.insert(name);
+    }
+
+    /// The names of the segment files in which damage was found since the store has opened.
+    pub fn list_files(&self) -> BTreeSet<String> {
+        self.0.lock().files.clone()
+    }
+
+    pub(super) fn take_files(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.0.lock().files)
     }
 
     /// The skipped rows, in the order of their keys.

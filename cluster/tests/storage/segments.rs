@@ -206,6 +206,30 @@ fn the_only_copy_skips_exactly_its_damaged_rows_until_the_file_is_back() {
 }
 
 #[test]
+fn a_start_finds_the_damage_in_a_noted_file_without_a_reader() {
+    for is_only_copy in [false, true] {
+        let disks = Disks::new();
+        let store = disks.open();
+        let damage = store.damaged_groups();
+        damage.set_only_copies(is_only_copy.then_some(GroupId(1)).into_iter().collect());
+        append(&store, 1, 0..20);
+        store.flush().unwrap();
+        let name = &disks.files.list().unwrap()[0];
+        let intact = disks.files.contents(name).unwrap();
+        let mut damaged = intact.clone();
+        *damaged.last_mut().unwrap() ^= 1;
+        for (bytes, is_damaged) in [(intact, false), (damaged, true)] {
+            disks.files.set_contents(name, bytes);
+            damage.note_file(name.clone());
+            disks.open();
+            assert_eq!(damage.list_files().contains(name), is_damaged);
+            assert_eq!(damage.has_skipped(GroupId(1)), is_damaged && is_only_copy);
+            assert_eq!(damage.take().contains(&GroupId(1)), is_damaged && !is_only_copy);
+        }
+    }
+}
+
+#[test]
 fn a_file_of_another_hub_is_damage() {
     let (own, other) = (Disks::new(), Disks::new());
     for (disks, byte) in [(&own, 1), (&other, 2)] {

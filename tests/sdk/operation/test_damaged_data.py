@@ -143,6 +143,29 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     assert read_sequences(restored)[:-1] == found[:-1]
 
 
+def test_a_restart_does_not_hide_known_damage(single):
+    eventhub.send(single.device("sensor"), 20)
+    single.stop()
+    file = max((single.data / "events").glob("*.events"))
+    intact = file.read_bytes()
+    file.write_bytes(intact[:-1] + bytes([intact[-1] ^ 1]))
+    single.start()
+    until(lambda: single.registry.request("GET", "/cluster").json["partitions"][1]["damaged"], "the damage is found")
+    (loss,) = list_losses(single)
+    cli(single, "loss", "dismiss", loss["lossId"])
+    for _ in range(4):
+        single.stop()
+        single.start()
+        assert "`ironhub cluster verify` says what is lost" in cli(single, "cluster", "status", expect=1).stderr
+        assert list_losses(single) == []
+    assert "to 19 of partition 0" in cli(single, "cluster", "verify", expect=1).stderr
+    single.stop()
+    file.write_bytes(intact)
+    single.start()
+    cli(single, "cluster", "status")
+    until(lambda: not (single.data / "damaged-files").exists(), "the node forgets the intact file")
+
+
 def test_an_incomplete_backup_replaces_no_other_and_is_a_loss_after_its_restore(single, hubs, tmp_path):  # noqa: F811
     eventhub.send(single.device("sensor"), 20)
     complete, incomplete = tmp_path / "hub.backup", tmp_path / "hub.backup.incomplete"

@@ -26,8 +26,8 @@ use crate::node::keys::lock_out;
 use crate::node::members::membership::Membership;
 use crate::node::members::upgrade;
 use crate::node::peers::calls::{CompareReplicas, SetDraining, TransferLeader};
-use crate::node::replicas::files;
 use crate::node::replicas::survey::Survey;
+use crate::node::replicas::{damage, files};
 use crate::node::{backup, internal_error, lost_writes, refuse};
 
 /// Time for the response before the system partition moves to another node.
@@ -88,8 +88,9 @@ impl ClusterControl for Control {
     }
 
     async fn read_monitoring(&self) -> Result<Monitoring, HubError> {
-        // A status just after the start must have the losses that the start has found. After a failure, the node tries again.
-        let record = lost_writes::record(&self.0);
+        // The status must have the losses that this node has just found. After a failure, the node tries again.
+        let record =
+            async { tokio::join!(lost_writes::record(&self.0), damage::record_found(&self.0)) };
         let _ = tokio::time::timeout(RECORD_TIME, record).await;
         monitor::read_status(&self.0).await
     }

@@ -43,8 +43,14 @@ const RESTORED: &str = "restored";
 /// A directory with one of these contains a hub.
 const DATA: [&str; 5] = [NODE_FILE, "log", "state", "events", "blobs"];
 /// Entries of a data directory that are neither [`DATA`] nor shared files.
-const TEMPORARY: [&str; 5] =
-    ["transfers", "listeners.json", removal::MARK, storage::WRITE_MARK, lost_writes::DIRECTORY];
+const TEMPORARY: [&str; 6] = [
+    "transfers",
+    "listeners.json",
+    removal::MARK,
+    storage::WRITE_MARK,
+    storage::DAMAGED_FILES,
+    lost_writes::DIRECTORY,
+];
 /// Interval between checks whether the state store has flushed enough.
 const FLUSH_CHECK: Duration = Duration::from_millis(5);
 

@@ -29,6 +29,8 @@ const BALLAST: &str = "ballast";
 const BALLAST_BYTES: u64 = 4 << 20;
 /// The file of the [`WriteMark`]. It is outside of the directory of the log, which may be replaced as a whole.
 pub(crate) const WRITE_MARK: &str = "last-write";
+/// The file with the names of the segment files in which this node has found damage, one on each line.
+pub(crate) const DAMAGED_FILES: &str = "damaged-files";
 
 /// Prevents a second process from using the data directory. The lock is released when the process ends.
 pub(crate) fn lock(dir: &Path) -> anyhow::Result<fs::File> {
@@ -180,6 +182,9 @@ fn open_state(
     } else {
         RocksStore::open(&path, rocks)?
     };
+    for name in fs::read_to_string(dir.join(DAMAGED_FILES)).unwrap_or_default().lines() {
+        records.damaged_groups().note_file(name.to_owned());
+    }
     let mut is_rebuilt = false;
     if is_only_copy {
         records.damaged_groups().set_only_copies(groups.iter().map(|(group, _)| *group).collect());

@@ -2,6 +2,7 @@
 //! them.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +17,23 @@ use ironhub_domain::loss::{LossKind, LossReport};
 
 use super::comparison::Pace;
 use super::digest::Throttle;
+use crate::client::atomic_file::write_with_mode;
 use crate::clock;
 use crate::node::cluster::Cluster;
 use crate::node::lost_writes;
+use crate::node::process::storage::DAMAGED_FILES;
 use crate::partition::hole::Hole;
 use crate::partition::{Partition, backup};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The damage that [`record_found`] has stored since the start.
+#[derive(Default)]
+pub(crate) struct RecordedDamage {
+    files: Option<BTreeSet<String>>,
+    /// The keys of skipped rows.
+    holes: BTreeSet<Vec<u8>>,
+}
 
 /// Reads all data of this node once, when it has become ready. Damage would otherwise stay unnoticed until the other copies fail.
 pub(crate) async fn check_after_start(cluster: Arc<Cluster>) {
@@ -52,21 +63,42 @@ fn read_all(cluster: &Cluster, partition: PartitionId) -> Result<(), StorageErro
 
 /// Turns skipped events and the notes of lost writes into problems, as long as the node runs.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
-    let mut recorded = BTreeSet::new();
     loop {
         clock::sleep_aligned(INTERVAL).await;
         let statuses = cluster.replicas().statuses();
         let only_copies = statuses.iter().filter(|(_, status)| is_only_copy(status));
         let damage = cluster.replicas().store().damaged_groups();
         damage.set_only_copies(only_copies.map(|(partition, _)| partition.group()).collect());
-        let mut result = lost_writes::settle(&cluster).await;
-        for rows in damage.list_skipped() {
-            result = result.and(record(&cluster, rows, &mut recorded).await);
-        }
-        if let Err(error) = result {
+        if let Err(error) = lost_writes::settle(&cluster).await.and(record_found(&cluster).await) {
             tracing::debug!(error = format!("{error:#}"), "a loss is not recorded yet");
         }
     }
+}
+
+/// The next start reads these files first, so that the node does not look healthy until [`check_after_start`] reaches them.
+fn store_files(cluster: &Cluster, names: &BTreeSet<String>) -> anyhow::Result<()> {
+    let path = cluster.config().data_dir.join(DAMAGED_FILES);
+    if !names.is_empty() {
+        write_with_mode(&path, Vec::from_iter(names.iter().cloned()).join("\n").as_bytes(), 0o600)?;
+    } else if path.exists() {
+        fs::remove_file(path)?;
+    }
+    Ok(())
+}
+
+/// Stores the names of damaged files, and makes losses of the events that readers have skipped.
+pub(crate) async fn record_found(cluster: &Cluster) -> anyhow::Result<()> {
+    let recorded = &mut *cluster.recorded_damage().lock().await;
+    let damage = cluster.replicas().store().damaged_groups();
+    let (files, mut result) = (damage.list_files(), Ok(()));
+    if recorded.files.as_ref() != Some(&files) {
+        result = store_files(cluster, &files);
+        recorded.files = result.is_ok().then_some(files);
+    }
+    for rows in damage.list_skipped() {
+        result = result.and(record(cluster, rows, &mut recorded.holes).await);
+    }
+    result
 }
 
 /// New replicas do not count until they have their snapshot, which would otherwise fail at the damage.

@@ -63,7 +63,11 @@ impl<'a> Cursor<'a> {
         let damage = self.storage.records.damaged_groups();
         let mut skipped = None;
         let row = loop {
-            match self.read_row() {
+            let row = self.read_row();
+            if let Err(StorageError::Damaged(_)) = row {
+                damage.note_file(self.segment.id().file_name());
+            }
+            match row {
                 Err(_) if self.storage.has_defect(Defect::SkipDamagedRows) => break None,
                 Err(StorageError::Damaged(reason)) if damage.is_only_copy(group) => {
                     skipped.get_or_insert(reason);

@@ -22,6 +22,7 @@ mod recovery;
 mod segment;
 mod streams;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
@@ -149,7 +150,8 @@ impl SegmentStore {
         may_cut: bool,
     ) -> Result<Self, StorageError> {
         let storage = Arc::new(Storage { records, disk, options });
-        let recovery::Recovered { streams, files, strays } = recovery::recover(&storage, may_cut)?;
+        let recovery::Recovered { streams, files, strays, suspects } =
+            recovery::recover(&storage, may_cut)?;
         let state = State {
             records: Overlay::default(),
             newer_records: None,
@@ -168,7 +170,12 @@ impl SegmentStore {
             buffered: AtomicUsize::new(0),
             is_stopping: AtomicBool::new(false),
         };
-        Ok(Self { shared: Arc::new(shared), thread: None })
+        let store = Self { shared: Arc::new(shared), thread: None };
+        for [from, to] in suspects {
+            // The scan itself reports the damage that it meets.
+            let _ = store.scan(Area::Events, &from, &to, &mut |_, _| ControlFlow::Continue(()));
+        }
+        Ok(store)
     }
 
     /// Starts the thread that makes checkpoints and deletes files, until the store is dropped.

@@ -24,11 +24,14 @@ pub(super) struct Recovered {
     /// All known segments, and all files.
     pub(super) files: BTreeMap<SegmentId, Arc<Segment>>,
     pub(super) strays: Vec<Arc<Segment>>,
+    /// The keys of the rows in files that are known to have damage.
+    pub(super) suspects: Vec<[Vec<u8>; 2]>,
 }
 
 pub(super) fn recover(storage: &Storage, may_cut: bool) -> Result<Recovered, StorageError> {
     let mut files = BTreeMap::new();
     let mut streams = Vec::new();
+    let mut places = Vec::new();
     for (group, prefix, value) in list_streams(storage)? {
         let stored = StoredExtent::decode_all(&value).ok_or_else(|| {
             StorageError::Damaged(format!("the list of segments of partition {group} is invalid"))
@@ -37,9 +40,12 @@ pub(super) fn recover(storage: &Storage, may_cut: bool) -> Result<Recovered, Sto
             let id = SegmentId { group, number: extent.segment };
             let segment = files.entry(id).or_insert_with(|| Segment::new(id, extent.file_bytes));
             segment.raise_end_number(extent.numbers.end);
+            let ends = [extent.numbers.start, extent.numbers.end];
+            places.push((id, ends.map(|number| [&prefix[..], &number.to_be_bytes()].concat())));
             Extent::closed(extent.numbers, Arc::clone(segment))
         });
-        streams.push((prefix, extents.collect()));
+        let extents = extents.collect();
+        streams.push((prefix, extents));
     }
     let mut strays = BTreeMap::new();
     for id in list_files(&*storage.disk)? {
@@ -51,10 +57,13 @@ pub(super) fn recover(storage: &Storage, may_cut: bool) -> Result<Recovered, Sto
         }
     }
     files.values().try_for_each(|segment| check_length(storage, segment, may_cut))?;
+    let damaged = storage.records.damaged_groups().take_files();
+    places.retain(|(id, _)| damaged.contains(&id.file_name()));
+    let suspects = places.into_iter().map(|(_, keys)| keys).collect();
     files.extend(strays.clone());
     let next_segment = files.keys().map(|id| id.number + 1).max().unwrap_or(0);
     let streams = Streams::new(streams, next_segment, storage.options.segment_bytes);
-    Ok(Recovered { streams, files, strays: strays.into_values().collect() })
+    Ok(Recovered { streams, files, strays: strays.into_values().collect(), suspects })
 }
 
 pub(super) fn list_files(disk: &dyn Disk) -> Result<Vec<SegmentId>, StorageError> {
@@ -117,8 +126,10 @@ fn check_length(storage: &Storage, segment: &Segment, may_cut: bool) -> Result<(
     }
     tracing::error!(partition = %id.group, %error, "events are lost on this node");
     let damage = storage.records.damaged_groups();
-    // In the only copy, the first scan notes the range of the events.
-    if !damage.is_only_copy(id.group) {
+    if damage.is_only_copy(id.group) {
+        // A scan notes the range of the events.
+        damage.note_file(id.file_name());
+    } else {
         damage.insert(id.group);
     }
     Ok(())

@@ -52,7 +52,7 @@ pub fn list_problems(status: &ClusterStatus) -> Vec<String> {
         }
         for node in &partition.damaged {
             let next = if nodes.len() < 3 {
-                "`ironhub status` says what is lost"
+                "`ironhub cluster verify` says what is lost"
             } else {
                 "the hub replaces it if the others are intact"
             };
