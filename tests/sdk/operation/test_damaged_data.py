@@ -162,6 +162,7 @@ def test_a_restart_does_not_hide_known_damage(single):
     single.stop()
     file.write_bytes(intact)
     single.start()
+    until(lambda: single.registry.request("GET", "/cluster").json["hub"] == "ready", "the status has the start")
     cli(single, "cluster", "status")
     until(lambda: not (single.data / "damaged-files").exists(), "the node forgets the intact file")
 
