@@ -134,6 +134,10 @@ pub const TWIN_INTEGER_MAX: i64 = (1 << 52) - 1;
 /// count escapes and white space, so this limit is higher.
 pub const TWIN_JSON_BYTES_MAX: usize = 256 * 1024;
 
+/// From this size of the deletions that a device has missed, its twin notes only those of the keys that it has at that time. In bytes
+/// of JSON. Back ends that use ids as keys would otherwise make the record and the notification grow without end.
+pub const DELETED_KEYS_BYTES_MAX: usize = 8 * 1024;
+
 /// Longest `managedBy` of a module, in characters.
 pub const MANAGED_BY_CHARS_MAX: usize = 128;
 

@@ -251,7 +251,11 @@ impl Records for Transaction<'_, '_> {
     }
 
     fn put_twin_properties(&mut self, identity: &IdentityId, twin: &Twin) {
-        self.put(keys::twin(self.partition, identity), twin);
+        let key = keys::twin(self.partition, identity);
+        if self.version < ClusterVersion::V0_3 {
+            return self.put(key, &Twin { deleted: Default::default(), ..twin.clone() });
+        }
+        self.put(key, twin);
     }
 
     fn delete_twin(&mut self, identity: &IdentityId) -> Result<(), StorageError> {

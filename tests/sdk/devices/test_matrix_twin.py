@@ -88,7 +88,7 @@ def test_missed_desired_changes_arrive_on_the_next_subscription(hub, service, st
     version = service.patch_desired(device, {"e": 3}).properties.desired["$version"]
     program = start(kind, device)
     program.watch()
-    assert program.desired.take() == {"b": {"c": 1, "d": 2}, "e": 3, "$version": version}
+    assert program.desired.take() == {"a": None, "b": {"c": 1, "d": 2}, "e": 3, "$version": version}
     # Two packets, 3 s apart, prove the arrival.
     program.report({"got": 1})
     time.sleep(3.2)

@@ -182,6 +182,31 @@ async def test_firmware_that_ignores_known_versions_gets_a_postponed_change_with
     assert await client.next_notice() == {"lamp": "off", "$version": 4}
 
 
+@pytest.mark.parametrize("protocol", [OverMqtt, OverAmqp])
+async def test_missed_deletions_arrive_as_null_also_after_a_pause(hub, balancer, protocol):
+    device, client = hub.device(f"deleted-{protocol.__name__}"), protocol()
+
+    async def patch(**desired):
+        await asyncio.to_thread(hub.registry.update_twin, device, {"properties": {"desired": desired}})
+
+    await patch(valve="open", fan="on", jobs={"old": 1})
+    await client.subscribe(device)
+    assert await client.next_valve() == "open"
+    balancer.loses_output = True
+    await patch(fan=None, jobs=None)
+    await patch(jobs={"new": 1})
+    assert await asyncio.to_thread(balancer.has_lost.wait, 30)
+    client.vanish()
+    balancer.loses_output = False
+    expected = {"valve": "open", "fan": None, "jobs": {"old": None, "new": 1}}
+    await client.subscribe(device)
+    assert await client.next_notice() == {**expected, "$version": 4}
+    await client.leave()
+    await client.subscribe(device)
+    await patch(lamp="on")
+    assert await client.next_notice() == {**expected, "lamp": "on", "$version": 5}
+
+
 @pytest.mark.parametrize("proof", ["goodbye", "later input"])
 @pytest.mark.parametrize("protocol", [OverMqtt, OverAmqp])
 async def test_a_change_that_has_arrived_is_not_repeated_at_the_next_subscription(hub, balancer, protocol, proof):

@@ -3,14 +3,14 @@
 use ironhub_domain::configuration::{Assignment, AssignmentStatus, Assignments};
 use ironhub_domain::limits::TwinLimits;
 use ironhub_domain::twin::{
-    DesiredNotice, Metadata, Object, PatchNumber, RecentPatches, Section, SectionChange, Stamp,
-    Twin, TwinUpdate, Unconfirmed,
+    DeletedKeys, DesiredNotice, Metadata, Object, PatchNumber, RecentPatches, Section,
+    SectionChange, Stamp, Twin, TwinUpdate, Unconfirmed,
 };
 
 use super::identity::parse_path;
 use crate::wire::{
-    Delimited, Fields, Format, Inline, Keyed, Malformed, Message, Payload, Required, Schema, Value,
-    write_message,
+    Delimited, Fields, Format, Inline, Keyed, Malformed, Message, OmitDefault, Payload, Required,
+    Schema, Value, write_message,
 };
 
 impl Value for Object {
@@ -40,8 +40,10 @@ message!(Metadata { 2 stamp as Inline, 4 members as Keyed });
 message!(Section { 1 version, 2 values, 3 metadata });
 message!(Twin {
     1 version, 2 etag_counter, 3 tags, 4 desired as Required, 5 reported as Required,
-    6 desired_seen, 7 assigned as Inline, 9 recent_patches, 10 unconfirmed
+    6 desired_seen, 7 assigned as Inline, 9 recent_patches, 10 unconfirmed, 11 deleted as OmitDefault
 });
+// Field 1 is the name of a member.
+message!(DeletedKeys { 2 version, 3 members as Keyed });
 message!(Unconfirmed { 1 version, 2 sessions, 3 ended });
 message!(RecentPatches { 1 session, 2 applied });
 message!(PatchNumber { 1 session, 2 request, 3 unanswered });

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 
-use super::{RecentPatches, Unconfirmed};
+use super::{DeletedKeys, RecentPatches, Unconfirmed};
 use crate::auth::symmetric_keys::BASE64;
 use crate::configuration::Assignments;
 use crate::json::memory::object_bytes;
@@ -42,6 +42,8 @@ pub struct Twin {
     pub reported: Section,
     /// The last `$version` of the desired properties that the device or module has received.
     pub desired_seen: u64,
+    /// The desired properties that later versions have deleted. Stored since version 0.3.
+    pub deleted: DeletedKeys,
     /// Set if a later version was sent as missed changes, but may not have arrived.
     pub unconfirmed: Option<Unconfirmed>,
     /// The configurations that target this twin.
@@ -61,6 +63,7 @@ impl Twin {
             desired: Section::new(created),
             reported: Section::new(created),
             desired_seen: 1,
+            deleted: DeletedKeys::default(),
             unconfirmed: None,
             recent_patches: None,
             assigned: Assignments::default(),
@@ -72,7 +75,7 @@ impl Twin {
         let sections = [&self.desired, &self.reported].into_iter();
         let properties =
             sections.map(|section| object_bytes(&section.values) + section.metadata.memory_bytes());
-        object_bytes(&self.tags) + properties.sum::<usize>()
+        object_bytes(&self.tags) + properties.sum::<usize>() + self.deleted.memory_bytes()
     }
 
     /// The ETag without quotes: the counter as eight big-endian bytes, in base64 (service-protocols.md 2.6).

@@ -4,6 +4,7 @@
 //! parameters.
 
 pub mod check;
+mod deleted;
 pub mod digital;
 pub mod document;
 pub mod merge;
@@ -18,6 +19,7 @@ mod unconfirmed;
 pub mod update;
 pub mod view;
 
+pub use deleted::DeletedKeys;
 pub use document::{Object, Section, Twin};
 pub use metadata::{Metadata, Stamp};
 pub use repeats::{PatchNumber, RecentPatches};

@@ -8,7 +8,7 @@ use crate::limits::TwinLimits;
 use crate::registry::IfMatch;
 use crate::time::UnixMs;
 use crate::twin::check::check;
-use crate::twin::document::{Object, Section, Twin};
+use crate::twin::document::{Object, Twin};
 use crate::twin::merge::merge;
 use crate::twin::metadata::{Metadata, Stamp};
 use crate::twin::size::check_growth;
@@ -68,7 +68,7 @@ impl Twin {
         }
         let mut notice = None;
         if let Some(change) = update.desired {
-            notice = Some(self.desired.change(change, limits.desired_bytes_max, now)?);
+            notice = Some(self.change_desired(change, limits.desired_bytes_max, now)?);
         }
         self.version += 1;
         self.etag_counter += 1;
@@ -131,40 +131,42 @@ impl Twin {
         let seen = version.min(self.desired.version);
         let is_changed = seen > self.desired_seen;
         self.desired_seen = self.desired_seen.max(seen);
+        self.deleted.forget(self.desired_seen);
         self.unconfirmed.take_if(|unconfirmed| is_changed && unconfirmed.version <= seen);
         is_changed
     }
-}
 
-impl Section {
     /// Changes the desired properties, and returns the notification for the device.
-    fn change(
+    fn change_desired(
         &mut self,
         change: SectionChange,
         counted_max: usize,
         now: UnixMs,
     ) -> Result<DesiredNotice, HubError> {
-        let version = self.version + 1;
+        let section = &mut self.desired;
+        let version = section.version + 1;
         let stamp = Stamp { updated: now, version: Some(version) };
         let notice = match &change {
             SectionChange::Patch(patch) => {
-                self.metadata.merge(patch, stamp);
+                section.metadata.merge(patch, stamp);
                 Some(DesiredNotice::new(patch, version))
             }
             SectionChange::Replace(values) => {
-                self.metadata = Metadata::default();
-                self.metadata.merge(values, stamp);
+                section.metadata = Metadata::default();
+                section.metadata.merge(values, stamp);
                 // If the section becomes empty, the notification deletes the previous members, so that a device that
                 // keeps a copy can update it.
                 values.is_empty().then(|| {
-                    let deleted = self.values.keys().map(|name| (name.clone(), Value::Null));
+                    let deleted = section.values.keys().map(|name| (name.clone(), Value::Null));
                     DesiredNotice::new(&deleted.collect(), version)
                 })
             }
         };
-        self.values = change_values("properties.desired", &self.values, change, counted_max)?;
-        self.version = version;
-        Ok(notice.unwrap_or_else(|| self.notice()))
+        let values = change_values("properties.desired", &section.values, change, counted_max)?;
+        self.deleted.note(&section.values, &values, version);
+        section.values = values;
+        section.version = version;
+        Ok(notice.unwrap_or_else(|| DesiredNotice::new(&section.values, version)))
     }
 }
 

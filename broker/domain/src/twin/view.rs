@@ -36,17 +36,23 @@ impl Twin {
         view
     }
 
-    /// If the device has not received the latest desired properties, the notification that contains all of them
-    /// (device-protocols.md 7.3).
+    /// If the device has not received the latest desired properties, the notification that contains all of them, and `null` for
+    /// those that were deleted meanwhile (device-protocols.md 7.3).
     pub fn missed_notice(&self) -> Option<DesiredNotice> {
-        (self.desired.version > self.desired_seen).then(|| self.desired.notice())
+        (self.desired.version > self.desired_seen)
+            .then(|| self.notice_since(self.desired_seen, self.desired.values.clone()))
     }
 
-    /// The notification of a change for a device that may lack earlier ones: all desired properties, and `null` for those that
-    /// the change deletes. It must be a single notification, because firmware may ignore a second one with the same version.
-    pub fn complete_notice(&self, change: &DesiredNotice) -> DesiredNotice {
+    /// The notification of a change for a device that lacks earlier ones after the version `seen`. It must be a single notification,
+    /// because firmware may ignore a second one with the same version.
+    pub fn complete_notice(&self, change: &DesiredNotice, seen: u64) -> DesiredNotice {
         let mut properties = serde_json::from_slice(&change.body).unwrap_or_default();
         merge(&mut properties, self.desired.values.clone());
+        self.notice_since(seen, properties)
+    }
+
+    fn notice_since(&self, seen: u64, mut properties: Object) -> DesiredNotice {
+        self.deleted.add_nulls(&mut properties, seen);
         DesiredNotice::new(&properties, self.desired.version)
     }
 }
@@ -57,11 +63,6 @@ impl Section {
         let mut values = with_version(&self.values, self.version);
         values.insert("$metadata".into(), self.metadata.to_json().into());
         values
-    }
-
-    /// The notification with the whole section.
-    pub(super) fn notice(&self) -> DesiredNotice {
-        DesiredNotice::new(&self.values, self.version)
     }
 }
 

@@ -124,6 +124,7 @@ pub(crate) struct Rig {
     pub(crate) machine: PartitionMachine,
     watermarks: Watermarks,
     index: u64,
+    pub(crate) version: u16,
 }
 
 impl Rig {
@@ -136,7 +137,7 @@ impl Rig {
         let watermarks = Watermarks::default();
         let mut machine = PartitionMachine::new(PARTITION.group(), watermarks.clone());
         machine.reload(PARTITION.group(), &*store).unwrap();
-        Self { store, machine, watermarks, index: 0 }
+        Self { store, machine, watermarks, index: 0, version: 1 }
     }
 
     /// Applies one committed log entry.
@@ -151,7 +152,7 @@ impl Rig {
             group: PARTITION.group(),
             index: self.index,
             term: 1,
-            commands_version: 1,
+            commands_version: self.version,
         };
         let mut tx = StateTx::new(&*self.store, PARTITION.group());
         let outcomes = self.machine.apply(context, commands, &mut tx)?;

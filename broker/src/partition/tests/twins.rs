@@ -90,6 +90,21 @@ fn updated_twins_are_stored() {
     }
 }
 
+/// An older replica would store another record.
+#[test]
+fn deleted_keys_are_stored_since_version_0_3() {
+    for (version, expected) in [(2, r#"{"$version":3}"#), (3, r#"{"$version":3,"a":null}"#)] {
+        let mut rig = Rig::new();
+        rig.version = version;
+        let patch =
+            |value| patch_twin("d", &format!(r#"{{"properties":{{"desired":{{"a":{value}}}}}}}"#));
+        rig.run(&[create_device("d", 1), patch(r#"{"b":1}"#), patch("null")]);
+        let missed = stored(&rig, "d").unwrap().missed_notice().unwrap();
+        let parse = |json| serde_json::from_slice::<serde_json::Value>(json).unwrap();
+        assert_eq!(parse(&missed.body), parse(expected.as_bytes()));
+    }
+}
+
 #[test]
 fn preconditions_are_part_of_the_command() {
     let mut rig = Rig::new();

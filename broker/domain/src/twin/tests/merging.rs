@@ -158,7 +158,7 @@ proptest! {
         steps in prop::collection::vec(any_step(), 1..8)
     ) {
         let mut twin = Twin::new(UnixMs(1));
-        let mut device = BTreeMap::<u64, Value>::new();
+        let mut copies = BTreeMap::from([(1, Object::new())]);
         for (now, step) in (2..).zip(steps) {
             let before = twin.clone();
             let service = |update| before.clone().update(update, &IfMatch::Any, &unlimited(), UnixMs(now));
@@ -196,15 +196,21 @@ proptest! {
                 let body = shown(&notice.body);
                 prop_assert_eq!(&body["$version"], notice.version);
                 prop_assert_eq!(notice.version, after.desired.version);
-                device.insert(notice.version, body);
+                copies.insert(notice.version, after.desired.values.clone());
             }
             twin = after;
         }
-        // A device that applied all notifications has the same desired properties as the hub.
-        let missed = twin.missed_notice();
-        prop_assert_eq!(missed.is_some(), !device.is_empty());
-        if let Some(missed) = missed {
-            prop_assert_eq!(shown(&missed.body), shown(&twin.device_view())["desired"].clone());
+        // The hub knows only `seen`. The device has that version or a later one, and merges the notification into it.
+        for seen in 1..twin.desired.version {
+            twin.mark_desired_seen(seen);
+            let mut missed: Object = serde_json::from_slice(&twin.missed_notice().unwrap().body).unwrap();
+            prop_assert_eq!(missed.remove("$version"), Some(twin.desired.version.into()));
+            for mut copy in copies.range(seen..).map(|(_, copy)| copy.clone()).chain([Object::new()]) {
+                merge(&mut copy, missed.clone());
+                prop_assert_eq!(&copy, &twin.desired.values);
+            }
         }
+        twin.mark_desired_seen(twin.desired.version);
+        prop_assert_eq!((twin.missed_notice(), twin.deleted), (None, DeletedKeys::default()));
     }
 }

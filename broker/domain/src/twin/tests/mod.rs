@@ -1,5 +1,6 @@
 //! Twins, as JSON documents.
 
+mod deletions;
 mod digital;
 mod merging;
 mod reading;

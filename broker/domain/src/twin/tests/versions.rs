@@ -105,7 +105,10 @@ fn device_is_notified_once_of_all_missed_changes() {
         assert_eq!(twin.missed_notice().is_some(), then < 3);
     }
     let emptied = update(&twin, replace(r#"{"properties":{"desired":{}}}"#), 3).twin;
-    assert_eq!(shown(&emptied.missed_notice().unwrap().body), value(r#"{"$version":4}"#));
+    assert_eq!(
+        shown(&emptied.missed_notice().unwrap().body),
+        value(r#"{"a":null,"b":null,"$version":4}"#)
+    );
 }
 
 #[test]

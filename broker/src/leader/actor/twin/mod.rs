@@ -139,7 +139,7 @@ impl Twins {
         versions.cancel_pause();
         if notice.version != versions.sent + 1 {
             // Postponed changes, or one with an unknown outcome, were not sent.
-            notice = twin.complete_notice(&notice);
+            notice = twin.complete_notice(&notice, versions.sent);
         }
         versions.sent = notice.version;
         session.push(SessionEvent::Desired(notice))
