@@ -10,6 +10,7 @@ use std::io::Write;
 
 use clap::Args;
 use ironhub_domain::ids::PartitionId;
+use ironhub_domain::loss::LossKind;
 
 use super::connection::{ConnectionArgs, HubConnection};
 use super::{CommandError, colored_stdout, hint};
@@ -88,6 +89,13 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
         hub.amqps.host,
         args.consumer_group.as_deref().unwrap_or("an observer, which changes no lag")
     ));
+    if args.from != StartAt::Latest {
+        // The numbers show no gap at the start or the end of a partition. A policy that may only read events gets no losses.
+        let losses = hub.rest().losses().await.unwrap_or_default();
+        for loss in losses.iter().filter(|loss| loss.kind == LossKind::Writes) {
+            eprintln!("the hub has lost data: {}", loss.summary);
+        }
+    }
     let colored = colored_stdout();
     let mut left = args.count;
     let mut expected = HashMap::new();

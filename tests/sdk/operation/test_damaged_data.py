@@ -124,6 +124,7 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     named = f"the events {lost[0]} to {lost[-1]} of partition 0"
     assert named in loss["summary"] and [it["file"] for it in json.loads(created.stdout)["missing"]] == [named]
     shown = cli(single, "events", "--from", "earliest", "--count", str(len(found)))
+    assert named in shown.stderr
     assert (f"partition 0 has no events {lost[0]} to {lost[-1]};" in shown.stderr) == (lost[0] > 0), shown.stderr
     kafka, fetched = Kafka.connect(single), []
 
