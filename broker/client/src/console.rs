@@ -20,8 +20,14 @@ use super::{ClientError, RestClient};
 /// The hub closes a connection that is idle for 30 s.
 const IDLE_TIME: Duration = Duration::from_secs(10);
 /// Headers of the browser that reach the hub, by their start. Its credentials and cookies do not.
-const HEADERS: [&str; 5] =
-    ["content-type", "if-match", "iothub-", "x-ms-continuation", "x-ms-max-item-count"];
+const HEADERS: [&str; 6] = [
+    "content-type",
+    "if-match",
+    "if-none-match",
+    "iothub-",
+    "x-ms-continuation",
+    "x-ms-max-item-count",
+];
 
 /// Open connections to a hub, because a page sends several requests each second.
 #[derive(Default)]

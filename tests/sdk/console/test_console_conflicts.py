@@ -14,6 +14,19 @@ def refuse(owner, button, text=CONFLICT):
     owner.click("Cancel")
 
 
+def overtake(owner, path, theirs):
+    """The colleague's change arrives after the form has checked for conflicts, just before its own."""
+    changes = [theirs]
+
+    def hold(route):
+        if route.request.method != "GET" and changes:
+            changes.pop()()
+        route.continue_()
+
+    owner.expected_failures = {412}
+    owner.page.route(f"**{path}*", hold)
+
+
 def test_twin_form_keeps_the_changes_of_others_and_asks_before_it_deletes_all_tags(hub, owner):
     device = hub.device("shared")
     hub.registry.update_twin(device, {"tags": {"site": "a"}, "properties": {"desired": {"allow": ["a"], "n": 1}}})
@@ -75,6 +88,7 @@ def test_policy_forms_keep_the_permissions_of_others(hub, owner):
     owner.fill("Name", "backend")
     owner.click("RegistryRead: read devices with their keys", "checkbox")
     assert [put("ServiceConnect", {"If-None-Match": "*"}) for _ in range(2)] == [201, 412]
+    owner.expected_failures = {412}
     refuse(owner, "Save", "The policy backend exists already.")
 
     owner.open("access")
@@ -83,6 +97,35 @@ def test_policy_forms_keep_the_permissions_of_others(hub, owner):
     put("DeviceConnect")
     refuse(owner, "Save")
     assert hub.registry.request("GET", "/policies/backend").json["rights"] == "DeviceConnect"
+
+
+def test_forms_of_policies_and_accounts_keep_a_change_that_overtakes_their_own(hub, owner):
+    def put(rights):
+        hub.registry.request("PUT", "/policies/raced", {"rights": rights})
+
+    put("ServiceConnect")
+    owner.open("access")
+    owner.click("Edit raced")
+    owner.click("RegistryRead: read devices with their keys", "checkbox")
+    overtake(owner, "/policies/raced", lambda: put("DeviceConnect"))
+    refuse(owner, "Save", "Somebody has changed rights in the meantime.")
+    assert hub.registry.request("GET", "/policies/raced").json["rights"] == "DeviceConnect"
+
+    def update(*options, text=None):
+        ironhub(hub, "account", "update", "raced", *options, text=text)
+
+    ironhub(hub, "account", "create", "raced", "--password-stdin", text="correct horse battery")
+    owner.open("account?id=raced")
+    owner.click("Edit…")
+    owner.fill("Groups", "own")
+    overtake(owner, "/accounts/raced", lambda: update("--group", "theirs"))
+    refuse(owner, "Save", "Somebody has changed groups in the meantime.")
+    assert ironhub_json(hub, "account", "show", "raced")["groups"] == ["theirs"]
+
+    owner.click("Change password…")
+    owner.fill("Password", "the own password")
+    overtake(owner, "/accounts/raced", lambda: update("--password-stdin", text="their password"))
+    refuse(owner, "Change")
 
 
 def test_forms_of_settings_accounts_and_endpoints_keep_the_changes_of_others(hub, owner):

@@ -194,3 +194,15 @@ def test_command_line_creates_tokens_for_devices_and_modules(hub):
     for arguments, reason in ((("sas-1",), "--policy"), (("nobody",), "404"), (("sas-1", "--policy", "nobody"), "404")):
         refused = cli(hub, "device", "sas", *arguments, check=False)
         assert refused.returncode == 1 and reason in refused.stderr, (arguments, refused)
+
+
+def test_an_outdated_etag_neither_restores_a_renewed_key_nor_a_deleted_policy(hub):
+    def put_back(read):
+        return hub.registry.request("PUT", "/policies/tagged", read.json, {"If-Match": read.headers["etag"]}).status
+
+    put(hub, "tagged", rights="RegistryRead")
+    for method, path, body in [("POST", "/regenerate", {"key": "primary"}), ("DELETE", "", None)]:
+        read = hub.registry.request("GET", "/policies/tagged")
+        assert put_back(read) == 200
+        assert hub.registry.request(method, f"/policies/tagged{path}", body).status in (200, 204)
+        assert put_back(read) == 412

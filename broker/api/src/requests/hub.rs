@@ -38,6 +38,8 @@ request! {
         1 policy: Policy,
         /// Fails with `PreconditionFailed` if the policy exists. Version 0.2 ignores it.
         2 must_be_new: bool,
+        /// For the ETag of all policies. Version 0.2 ignores it.
+        3 if_match: Option<IfMatch>,
     } -> (Policy, bool), Change at |_| Place::Hub;
 
     /// Replaces a key of a shared access policy, or swaps its keys.

@@ -151,7 +151,11 @@ request! {
         Repeatable at |request| Place::Device(request.id.key());
 
     /// Links a hub, after it has accepted a request with the key.
-    210 PutLinkedHub { 1 hub: LinkedHub } -> (), Change at |_| Place::Hub;
+    210 PutLinkedHub {
+        1 hub: LinkedHub,
+        /// Fails with `PreconditionFailed` if the hub is linked. Version 0.2 ignores it.
+        2 must_be_new: bool,
+    } -> (), Change at |_| Place::Hub;
 
     /// Deletes the link to a hub.
     211 DeleteLinkedHub { 1 host: String } -> (), Change at |_| Place::Hub;

@@ -121,7 +121,13 @@ request! {
     316 PutTopicRules { 1 rules: RuleList, 2 if_match: IfMatch } -> String, Change at |_| Place::Hub;
 
     /// Creates an account if it `is_new`, and otherwise changes it.
-    317 PutAccount { 1 name: String, 2 change: AccountChange, 3 is_new: bool } -> Account, Change at |_| Place::Hub;
+    317 PutAccount {
+        1 name: String,
+        2 change: AccountChange,
+        3 is_new: bool,
+        /// Version 0.2 ignores it.
+        4 if_match: Option<IfMatch>,
+    } -> Account, Change at |_| Place::Hub;
 
     /// Deletes an account with its rules and sessions. Its retained messages stay.
     318 DeleteAccount { 1 name: String } -> (), Change at |_| Place::Hub;

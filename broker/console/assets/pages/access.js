@@ -1,7 +1,7 @@
 // Permissions: roles for people, and shared access policies for programs.
 
 import { call, countRows, path } from "../parts/api.js";
-import { checkConflicts, patchSettings } from "../parts/conflicts.js";
+import { createNew, patchSettings, patchUnchanged, readTagged } from "../parts/conflicts.js";
 import { button, facts, head, section, snippet, table, whenLoaded } from "../parts/controls.js";
 import { confirmDeletion, openForm, questioner } from "../parts/dialog.js";
 import { command, count, sentence } from "../parts/format.js";
@@ -169,6 +169,12 @@ async function describeDevices(rights, signal) {
   return `Devices can use this policy: up to ${count(await countRows("connectionState = 'Connected'", signal), "connected device")}.`;
 }
 
+/** @param {string} name */
+async function readPolicy(name) {
+  const { json, etag } = await readTagged("/policies");
+  return { json: json.value.find(({ keyName }) => keyName === name) ?? {}, etag };
+}
+
 /** @param {any} policy null for a new one @param {() => void} refresh */
 function editPolicy(policy, refresh) {
   const ask = questioner();
@@ -188,11 +194,10 @@ function editPolicy(policy, refresh) {
         .filter((it) => !rights.includes(it))
         .join(", ");
       if (lost) ask(`All clients of this policy lose ${lost}. ${await describeDevices(lost, signal)}`);
-      const current = (await call("GET", "/policies", { signal })).value.find(({ keyName }) => keyName === name);
-      if (current && !policy) throw new Error(`The policy ${name} exists already.`);
-      checkConflicts({ rights: policy?.rights }, { rights: current?.rights }, { rights });
-      const headers = policy ? {} : { "if-none-match": "*" };
-      await call("PUT", path`/policies/${name}`, { body: { rights: rights.join(", ") }, headers }).finally(refresh);
+      const [url, body] = [path`/policies/${name}`, { rights: rights.join(", ") }];
+      if (policy)
+        await patchUnchanged(url, policy, body, { method: "PUT", read: () => readPolicy(name) }).finally(refresh);
+      else await createNew(url, `The policy ${name} exists already.`, { body }).finally(refresh);
       return policy
         ? `The policy ${name} is saved.`
         : [

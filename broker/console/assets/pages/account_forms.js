@@ -1,7 +1,7 @@
 // Creates, edits and deletes accounts. No command on the screen contains a password.
 
-import { call, path } from "../parts/api.js";
-import { patchUnchanged } from "../parts/conflicts.js";
+import { call, ifMatch, path } from "../parts/api.js";
+import { patchUnchanged, readTagged } from "../parts/conflicts.js";
 import { button } from "../parts/controls.js";
 import { confirmDeletion, openForm, readLines } from "../parts/dialog.js";
 import { command, count } from "../parts/format.js";
@@ -108,6 +108,9 @@ function editAccount({ name, groups, wideFilters }, refresh) {
 
 /** @param {any} account @param {() => void} refresh */
 function changePassword({ name }, refresh) {
+  const shown = readTagged(path`/accounts/${name}`);
+  // The form shows a failure when it is sent.
+  shown.catch(() => {});
   openForm({
     title: `Change the password of ${name}`,
     text: "This closes its connections. Its clients cannot connect again until they have the new password.",
@@ -117,8 +120,7 @@ function changePassword({ name }, refresh) {
     isDangerous: true,
     command: () => command("account update", [name], { "password-stdin": true }),
     run: async (body) => {
-      await call("PATCH", path`/accounts/${name}`, { body });
-      refresh();
+      await call("PATCH", path`/accounts/${name}`, { body, headers: ifMatch((await shown).etag) }).finally(refresh);
       return `The password of ${name} is changed.`;
     },
   });

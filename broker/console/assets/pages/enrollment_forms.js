@@ -1,6 +1,7 @@
 // The forms of provisioning.
 
 import { call, ifMatch, path } from "../parts/api.js";
+import { createNew } from "../parts/conflicts.js";
 import { button, snippet } from "../parts/controls.js";
 import { openDialog, openForm, questioner, readJson } from "../parts/dialog.js";
 import { command } from "../parts/format.js";
@@ -252,12 +253,12 @@ export function linkHub(refresh) {
       const host = connectionString.match(/(?:^|;)HostName=([^;]+)/)?.[1];
       if (!host) throw new Error("The connection string must contain HostName=.");
       const linked = await call("GET", "/provisioning/linkedHubs");
-      if (linked.some(({ hostName }) => hostName === host.toLowerCase()))
+      const url = path`/provisioning/linkedHubs/${host}`;
+      const options = { body: { connectionString, weight: Number(weight) }, seconds: 60 };
+      if (linked.some(({ hostName }) => hostName === host.toLowerCase())) {
         ask(`The hub ${host} is linked already. This replaces its connection string and its weight.`);
-      await call("PUT", path`/provisioning/linkedHubs/${host}`, {
-        body: { connectionString, weight: Number(weight) },
-        seconds: 60,
-      }).finally(refresh);
+        await call("PUT", url, options).finally(refresh);
+      } else await createNew(url, `Somebody has linked ${host} in the meantime.`, options).finally(refresh);
       return `The hub ${host} is linked.`;
     },
   });

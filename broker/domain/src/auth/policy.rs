@@ -7,6 +7,7 @@ use crate::auth::permission::Permissions;
 use crate::auth::symmetric_keys::SymmetricKeys;
 use crate::error::{HubError, refuse};
 use crate::limits::POLICY_NAME_CHARS_MAX;
+use crate::registry::derive_etag;
 
 /// A shared access policy. Its keys are stored as text, because Event Hubs SDKs use the text itself as HMAC key.
 #[derive(Clone, PartialEq, Eq)]
@@ -81,6 +82,13 @@ impl PolicySet {
     /// If two policies have the same name, the first one is used.
     pub fn new(policies: Vec<Policy>) -> Self {
         Self(policies)
+    }
+
+    /// One ETag covers all policies, as one covers all routes.
+    pub fn etag(&self) -> String {
+        derive_etag(self.iter().flat_map(|Policy { name, keys, permissions }| {
+            [name.clone(), keys.primary.clone(), keys.secondary.clone(), permissions.to_string()]
+        }))
     }
 
     /// The policies of a new hub. `new_key` returns a new random key in base64.

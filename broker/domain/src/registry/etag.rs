@@ -1,6 +1,10 @@
 //! ETags in requests (service-protocols.md 2.1, RFC 9110 13.1.1).
 
+use base64::Engine as _;
+use sha2::{Digest, Sha256};
+
 use crate::HubError;
+use crate::auth::symmetric_keys::BASE64;
 
 /// The condition for the ETag of an entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +16,16 @@ pub enum IfMatch {
 
 /// Maximum number of ETags in a header. Further ones are ignored.
 const TAGS_MAX: usize = 16;
+
+/// The ETag of a record that stores none. It changes with each of the `parts`, and does not reveal them.
+pub(crate) fn derive_etag(parts: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let mut hash = Sha256::new();
+    for part in parts {
+        hash.update((part.as_ref().len() as u64).to_be_bytes());
+        hash.update(part.as_ref());
+    }
+    BASE64.encode(&hash.finalize()[..12])
+}
 
 impl IfMatch {
     /// Parses the header `If-Match`: `*`, `"*"` (sent by Python and Node), `"tag"`, `tag`, `W/"tag"`, or a list of

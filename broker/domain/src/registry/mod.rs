@@ -19,6 +19,7 @@ use crate::device::DeviceIdentity;
 
 pub use delete::delete;
 pub use etag::IfMatch;
+pub(crate) use etag::derive_etag;
 pub use import::{
     ExistingIdentity, ImportItem, ImportMode, ItemFault, RegistryOperation, TwinImport,
 };

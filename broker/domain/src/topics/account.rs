@@ -9,6 +9,7 @@ use super::limits::{ACCOUNT_GROUPS_MAX, ACCOUNT_NAME_BYTES_MAX};
 use crate::error::{HubError, invalid, refuse, truncate};
 use crate::ids::{DeviceId, IdentityId};
 use crate::partition::KeyHash;
+use crate::registry::derive_etag;
 
 /// Anybody who knows a name can make a node compute its hash, so these limit the work to about a second.
 const PBKDF2_ITERATIONS_MAX: u32 = 1_000_000;
@@ -57,6 +58,12 @@ impl Account {
     /// pass for the account.
     pub fn is_identity(device: &DeviceId) -> bool {
         device.as_str().starts_with(IDENTITY_PREFIX)
+    }
+
+    pub fn etag(&self) -> String {
+        let Self { name, generation, password_hash, groups, has_wide_filters } = self;
+        let parts = [name, generation, password_hash, &has_wide_filters.to_string()];
+        derive_etag(parts.into_iter().chain(groups))
     }
 
     /// Changes with the password.

@@ -170,7 +170,9 @@ answers! { leader:
     ListSenders { partition, by_bytes, max } => leader.devices().list_senders(partition, by_bytes, max).await.map(Json);
     RankSenders { by_bytes, max } => leader.devices().rank_senders(by_bytes, max).await.map(Json);
 
-    PutPolicy { policy, must_be_new } => leader.system_records().set_policy(policy, must_be_new).await;
+    PutPolicy { policy, must_be_new, if_match } => {
+        leader.system_records().set_policy(policy, must_be_new, if_match.unwrap_or(IfMatch::Any)).await
+    };
     RegeneratePolicyKey { name, key } => leader.system_records().regenerate_policy_key(&name, key).await;
     DeletePolicy { name } => leader.system_records().delete_policy(&name).await;
     PutAuthority { authority, if_match } => leader.system_records().put_authority(authority, if_match).await;
@@ -277,7 +279,7 @@ answers! { leader:
         leader.provisioner().list_registrations(partition, group, after, max).await
     };
     RevokeCertificates { id, serial } => leader.provisioner().revoke_certificates(&id, serial.as_deref()).await;
-    PutLinkedHub { hub } => leader.provisioner().link_hub(hub).await;
+    PutLinkedHub { hub, must_be_new } => leader.provisioner().link_hub(hub, must_be_new).await;
     DeleteLinkedHub { host } => {
         leader.system_records().delete_document(DocumentKind::LinkedHub, &host, IfMatch::Any).await
     };
@@ -412,7 +414,9 @@ answers! { leader:
     WatchTopics { key, after } => leader.watch_topics(key, after).await.map(Json);
     GetTopicRules {} => leader.state.read_topic_rules();
     PutTopicRules { rules, if_match } => leader.topic_access().put_rules(&rules, &if_match).await;
-    PutAccount { name, change, is_new } => leader.topic_access().put_account(name, change, is_new).await;
+    PutAccount { name, change, is_new, if_match } => {
+        leader.topic_access().put_account(name, change, is_new, if_match.unwrap_or(IfMatch::Any)).await
+    };
     DeleteAccount { name } => leader.topic_access().delete_account(name).await;
 
     AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;

@@ -167,7 +167,11 @@ impl Provisioner<'_> {
     }
 
     /// Tries the link first, so that the operator sees a wrong key or address, and not the devices.
-    pub(in crate::leader) async fn link_hub(self, hub: LinkedHub) -> Result<(), HubError> {
+    pub(in crate::leader) async fn link_hub(
+        self,
+        hub: LinkedHub,
+        must_be_new: bool,
+    ) -> Result<(), HubError> {
         // A move would delete the identity that it has just written.
         let is_own = self.leader.policies().get(&hub.policy).is_some_and(|policy| {
             [&policy.keys.primary, &policy.keys.secondary].contains(&&hub.key)
@@ -179,7 +183,9 @@ impl Provisioner<'_> {
         let http = self.state.http.load_full();
         let registry = LinkedRegistry { hub: &hub, http, share: "" };
         registry.check().await.map_err(|refusal| HubError::InvalidArgument(refusal.detail))?;
-        let mode = PutMode::CreateOrUpdate(IfMatch::Any);
+        // No existing link has one of these ETags.
+        let condition = if must_be_new { IfMatch::Tags(Vec::new()) } else { IfMatch::Any };
+        let mode = PutMode::CreateOrUpdate(condition);
         let body = wire::encode(&hub).into();
         self.leader
             .system_records()

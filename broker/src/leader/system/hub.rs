@@ -39,9 +39,10 @@ impl SystemRecords<'_> {
         self,
         policy: Policy,
         must_be_new: bool,
+        if_match: IfMatch,
     ) -> Result<(Policy, bool), HubError> {
         let name = policy.name.clone();
-        self.decide_policy(&name, |current| {
+        self.decide_policy(&name, &if_match, |current| {
             if must_be_new && current.is_some() {
                 return Err(HubError::PreconditionFailed { current: String::new() });
             }
@@ -68,7 +69,7 @@ impl SystemRecords<'_> {
         name: &str,
         key: PolicyKey,
     ) -> Result<Policy, HubError> {
-        let decided = self.decide_policy(name, |current| {
+        let decided = self.decide_policy(name, &IfMatch::Any, |current| {
             let current = current.ok_or_else(|| HubError::PolicyNotFound(name.to_owned()))?;
             let new_keys = random_values::generate(clock::now()).keys;
             let keys = key.rotate(&Authentication::Sas(current.keys.clone()), &new_keys)?;
@@ -82,11 +83,14 @@ impl SystemRecords<'_> {
     async fn decide_policy(
         self,
         name: &str,
+        if_match: &IfMatch,
         decide: impl Fn(Option<&Policy>) -> Result<Policy, HubError>,
     ) -> Result<(Policy, bool), HubError> {
         for _ in 0..POLICY_ATTEMPTS_MAX {
             let policies = records::policies(self.leader.state.store()).map_err(hub_error)?;
-            let before = policies.unwrap_or_default().get(name).cloned();
+            let policies = policies.unwrap_or_default();
+            if_match.check_tag(&policies.etag())?;
+            let before = policies.get(name).cloned();
             let policy = decide(before.as_ref())?;
             let is_new = before.is_none();
             match self.change_system(&Command::PutPolicy { policy: policy.clone(), before }).await {

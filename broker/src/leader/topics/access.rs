@@ -75,6 +75,7 @@ impl TopicAccess<'_> {
         name: String,
         change: AccountChange,
         is_new: bool,
+        if_match: IfMatch,
     ) -> Result<Account, HubError> {
         let _lock = self.leader.system()?.topic_access.lock().await;
         let records = self.leader.system_records();
@@ -91,6 +92,7 @@ impl TopicAccess<'_> {
             let document = records.document(DocumentKind::Account, &name)?;
             (read(&document)?, PutMode::Update(IfMatch::Tags(vec![document.etag])))
         };
+        if_match.check_tag(&former.etag())?;
         let account = Account {
             password_hash: change.password_hash.unwrap_or(former.password_hash),
             groups: change.groups.map_or(former.groups, |groups| groups.0),

@@ -24,7 +24,7 @@ use crate::frontends::http::operation::{
     Access, Call, DONE, Json, List, OBJECT, OWNER, Operation, Path, Policy, READ, Subject,
 };
 use crate::frontends::http::service::devices::top;
-use crate::frontends::http::service::request::{no_content, parameter, typed_reply};
+use crate::frontends::http::service::request::{must_be_new, no_content, parameter, typed_reply};
 use crate::router::Router;
 
 const READER: Access = Policy(READ, Path("provisioning"));
@@ -198,7 +198,10 @@ async fn link(call: Call<'_>) -> Result<Reply, HttpError> {
     let host = host.to_ascii_lowercase();
     let hub = LinkedHub { host, port: port.map(u32::from), policy, key, weight };
     let link = describe_link(&hub);
-    call.context.router.call(PutLinkedHub { hub }).await?;
+    call.context
+        .router
+        .call(PutLinkedHub { hub, must_be_new: must_be_new(&call.head.headers) })
+        .await?;
     typed_reply(&link)
 }
 

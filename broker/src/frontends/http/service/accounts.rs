@@ -8,7 +8,7 @@ use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::topics::{AccessList, Account, Owner};
 
-use super::request::{created_if, no_content, typed_reply};
+use super::request::{created_if, if_match, no_content, typed_reply, with_etag};
 use super::topics::checked_router;
 use crate::frontends::http::body;
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -41,6 +41,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     .role(Role::Owner)
     .doc("Change an account. A new password closes its connections", OBJECT)
     .body(Json("Account"))
+    .conditional()
     .changes(Subject::Hub, "Changed the account {}"),
     Operation::new("DELETE", &["accounts/{}"], "delete_account", WRITER, |call| {
         Box::pin(delete(call))
@@ -81,7 +82,7 @@ async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
         .accounts()
         .get(call.id())
         .ok_or_else(|| HttpError::not_found("account", call.id()))?;
-    typed_reply(&to_view(account, Some(&access)))
+    Ok(with_etag(typed_reply(&to_view(account, Some(&access)))?, &account.etag()))
 }
 
 async fn put(call: Call<'_>, is_new: bool) -> Result<Reply, HttpError> {
@@ -104,7 +105,8 @@ async fn put(call: Call<'_>, is_new: bool) -> Result<Reply, HttpError> {
         fields.has("groups").then(|| fields.texts("groups")).transpose()?.map(replies::Json);
     let change =
         AccountChange { password_hash, groups, has_wide_filters: fields.flag("wideFilters")? };
-    let account = router.call(PutAccount { name: name.into(), change, is_new }).await?;
+    let if_match = if_match(&call.head.headers)?.filter(|_| !is_new);
+    let account = router.call(PutAccount { name: name.into(), change, is_new, if_match }).await?;
     Ok(created_if(is_new, typed_reply(&to_view(&account, Some(&router.topic_access())))?))
 }
 

@@ -5,7 +5,6 @@
 //! {"keyName":"reader","primaryKey":"…","secondaryKey":"…","rights":"RegistryRead, ServiceConnect"}
 //! ```
 
-use http::header::IF_NONE_MATCH;
 use http::request::Parts;
 use ironhub_api::replies::management::{PolicyResource, ResourceList};
 use ironhub_api::requests::hub::{DeletePolicy, PutPolicy, RegeneratePolicyKey};
@@ -15,7 +14,7 @@ use ironhub_domain::console::Role;
 use ironhub_domain::json::TextFields;
 use ironhub_domain::registry::PolicyKey;
 
-use super::request::{created_if, no_content, typed_reply};
+use super::request::{created_if, if_match, must_be_new, no_content, typed_reply, with_etag};
 use crate::frontends::http::body::{self, JSON_BODY_BYTES_MAX};
 use crate::frontends::http::console::roles::{Visit, hides_keys};
 use crate::frontends::http::errors::{HttpError, Reply};
@@ -50,6 +49,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
             &[(200, Json("Policy")), (201, Json("Policy"))],
         )
         .body(Json("Policy"))
+        .conditional()
         .changes(Subject::Hub, "Saved the policy {}"),
     Operation::new("DELETE", &["policies/{}"], "delete_policy", ACCESS, |call| {
         Box::pin(delete(call))
@@ -78,16 +78,16 @@ pub(crate) const OPERATIONS: &[Operation] = &[
 const POLICY: &[(u16, Content)] = &[(200, Json("Policy"))];
 
 async fn list(call: Call<'_>) -> Result<Reply, HttpError> {
-    let value =
-        call.context.router.policies().iter().map(|policy| write(policy, call.head)).collect();
-    typed_reply(&ResourceList { value })
+    let policies = call.context.router.policies();
+    let value = policies.iter().map(|policy| write(policy, call.head)).collect();
+    Ok(with_etag(typed_reply(&ResourceList { value })?, &policies.etag()))
 }
 
 async fn get(call: Call<'_>) -> Result<Reply, HttpError> {
     let policies = call.context.router.policies();
     let found = policies.get(call.name());
     let found = found.ok_or_else(|| HubError::PolicyNotFound(call.name().to_owned()))?;
-    typed_reply(&write(found, call.head))
+    Ok(with_etag(typed_reply(&write(found, call.head))?, &policies.etag()))
 }
 
 async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
@@ -100,8 +100,8 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
     if has_keys && call.head.extensions.get::<Visit>().is_some() {
         return Err(HttpError::Role("the console cannot choose keys; omit them".into()));
     }
-    let must_be_new = call.head.headers.get(IF_NONE_MATCH).is_some_and(|value| value == "*");
-    let (policy, is_new) = hub.call(PutPolicy { policy, must_be_new }).await?;
+    let (must_be_new, if_match) = (must_be_new(&call.head.headers), if_match(&call.head.headers)?);
+    let (policy, is_new) = hub.call(PutPolicy { policy, must_be_new, if_match }).await?;
     Ok(created_if(is_new, typed_reply(&write(&policy, call.head))?))
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::request::Parts;
 use http_body_util::Full;
-use hyper::header::{CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH};
+use hyper::header::{CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use hyper::{HeaderMap, StatusCode};
 use ironhub_domain::HubError;
 use ironhub_domain::json::memory;
@@ -43,6 +43,11 @@ pub(crate) fn if_match(headers: &HeaderMap) -> Result<Option<IfMatch>, HubError>
         tags.push(text);
     }
     Ok((!tags.is_empty()).then(|| IfMatch::parse(&tags.join(","))))
+}
+
+/// Whether the request has `If-None-Match: *`.
+pub(crate) fn must_be_new(headers: &HeaderMap) -> bool {
+    headers.get(IF_NONE_MATCH).is_some_and(|value| value == "*")
 }
 
 /// The decoded value of a query parameter.

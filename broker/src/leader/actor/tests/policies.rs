@@ -1,6 +1,7 @@
 use futures_util::future::join_all;
 use ironhub_domain::HubError;
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
+use ironhub_domain::registry::IfMatch;
 use ironhub_domain::registry::PolicyKey;
 
 use crate::leader::Leader;
@@ -13,8 +14,12 @@ fn policy(permissions: Permissions) -> Policy {
 #[test]
 fn concurrent_changes_of_a_policy_are_not_lost() {
     run_with_hub(async |hub| {
-        let (made, is_new) =
-            hub.leader.system_records().set_policy(policy(Permissions::ALL), false).await.unwrap();
+        let (made, is_new) = hub
+            .leader
+            .system_records()
+            .set_policy(policy(Permissions::ALL), false, IfMatch::Any)
+            .await
+            .unwrap();
         assert!(is_new);
         // Each node has its own router. They share only the record of the policy.
         let router = || Leader::new(hub.state.clone()).as_system_leader().unwrap();
@@ -26,8 +31,11 @@ fn concurrent_changes_of_a_policy_are_not_lost() {
             }
         });
         let narrow = router();
-        let narrow =
-            narrow.system_records().set_policy(policy(Permissions::SERVICE_CONNECT), false);
+        let narrow = narrow.system_records().set_policy(
+            policy(Permissions::SERVICE_CONNECT),
+            false,
+            IfMatch::Any,
+        );
         let (regenerated, narrowed) = tokio::join!(join_all(regenerate), narrow);
         assert_eq!(narrowed.map(|(_, is_new)| is_new), Ok(false));
         let after = hub.leader.policies().get("mine").cloned().unwrap();
@@ -58,7 +66,11 @@ fn concurrent_changes_of_a_policy_are_not_lost() {
 #[test]
 fn a_policy_that_is_deleted_during_a_key_change_stays_deleted() {
     run_with_hub(async |hub| {
-        hub.leader.system_records().set_policy(policy(Permissions::ALL), false).await.unwrap();
+        hub.leader
+            .system_records()
+            .set_policy(policy(Permissions::ALL), false, IfMatch::Any)
+            .await
+            .unwrap();
         let (regenerated, deleted) = tokio::join!(
             hub.leader.system_records().regenerate_policy_key("mine", PolicyKey::Primary),
             hub.leader.system_records().delete_policy("mine")

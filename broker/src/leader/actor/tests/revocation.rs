@@ -2,7 +2,7 @@
 
 use ironhub_domain::auth::{Permissions, Policy, SymmetricKeys};
 use ironhub_domain::partition::Command;
-use ironhub_domain::registry::AuthenticationRequest;
+use ironhub_domain::registry::{AuthenticationRequest, IfMatch};
 
 use super::credentials::*;
 use crate::hub::test_hub::*;
@@ -60,7 +60,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
                 let keys = SymmetricKeys { primary: primary.into(), secondary: secondary.into() };
                 hub.leader
                     .system_records()
-                    .set_policy(policy(permissions, keys), false)
+                    .set_policy(policy(permissions, keys), false, IfMatch::Any)
                     .await
                     .unwrap();
             };
@@ -95,7 +95,7 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
     run_with_hub(async |hub| {
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys: keys(POLICY_KEY), permissions };
-        hub.leader.system_records().set_policy(policy, false).await.unwrap();
+        hub.leader.system_records().set_policy(policy, false, IfMatch::Any).await.unwrap();
         let mark = async |shown| hub.log_in(device(), &shown).await.unwrap().credential;
         let is_valid = |credential| hub.leader.logins().is_valid(device(), credential).unwrap();
         let by_key = mark(key_token(device(), KEY)).await;
@@ -139,7 +139,7 @@ fn a_change_by_another_node_takes_effect_when_it_is_applied() {
         let keys = keys(POLICY_KEY);
         let permissions = Permissions::DEVICE_CONNECT;
         let policy = Policy { name: "mine".into(), keys, permissions };
-        hub.leader.system_records().set_policy(policy, false).await.unwrap();
+        hub.leader.system_records().set_policy(policy, false, IfMatch::Any).await.unwrap();
         let client = connect(&hub, policy_token("mine")).await;
         hub.system().change(&Command::DeletePolicy("mine".into())).await.unwrap();
         assert_eq!(client.sink.wait_for_close().await, CloseReason::Rekeyed);
