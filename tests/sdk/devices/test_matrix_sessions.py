@@ -27,17 +27,11 @@ def short_tokens(kind):
     return {"sastoken_ttl": PYTHON_MARGIN + INTERVAL}
 
 
-def wait_for_desired(program, kind, version):
+def wait_for_desired(program, version):
     """Waits until the client knows this version of the desired properties."""
-    # Changes are sent at QoS 0, and an SDK drops changes that arrive while it reconnects. The Python SDK reads the twin
-    # by itself after a reconnection. With the Node SDK the application must do it, as on Azure.
-    try:
-        while program.desired.take(10 if kind.client == NODE else 60)["$version"] < version:
-            pass
-    except AssertionError:
-        if kind.client != NODE:
-            raise
-        assert program.twin()["desired"]["$version"] >= version
+    # An SDK drops changes that arrive while it reconnects. The hub sends them again in the next session.
+    while program.desired.take(60)["$version"] < version:
+        pass
 
 
 def is_lost(hub, program, kind, device):
@@ -86,7 +80,7 @@ def renewed(hub, agent, service):
                 if count % 10 == 0:
                     send_command(program, kind, device, f"c2d {count}")
                     twin = hub.registry.update_twin(device, {"properties": {"desired": {"count": count}}})
-                    wait_for_desired(program, kind, twin["properties"]["desired"]["$version"])
+                    wait_for_desired(program, twin["properties"]["desired"]["$version"])
                     # A method call fails if the client reconnects at that moment, so call again.
                     until(lambda: hub.registry.invoke(device, "echo", connect=10).status == 200, "a method response")
                 count += 1

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::document::Object;
+use super::document::{Object, Section};
 use crate::json::memory::tree_bytes;
-use crate::limits::DELETED_KEYS_BYTES_MAX;
+use crate::limits::{DELETED_KEYS_BYTES_MAX, TWIN_JSON_BYTES_MAX};
 
 /// The deletions in an object, or the deletion of a value.
 ///
@@ -20,14 +20,19 @@ pub struct DeletedKeys {
 
 impl DeletedKeys {
     /// Notes the keys that are in `old`, but no longer in `new`.
-    ///
+    pub(super) fn note(&mut self, old: &Object, new: &Section) {
+        let has_room = self.has_room();
+        self.add(old, Some(&new.values), new.version, has_room);
+        if has_room {
+            self.reserve(new);
+        }
+    }
+
     /// A device that has been away for long has none of the keys that came and went meanwhile. So at the limit, all present keys get
     /// a place, and later keys get none.
-    pub(super) fn note(&mut self, old: &Object, new: &Object, version: u64) {
-        let has_room = self.has_room();
-        self.add(old, Some(new), version, has_room);
-        if has_room && !self.has_room() {
-            self.add(new, None, version, true);
+    fn reserve(&mut self, present: &Section) {
+        if (DELETED_KEYS_BYTES_MAX..TWIN_JSON_BYTES_MAX).contains(&self.json_bytes()) {
+            self.add(&present.values, None, present.version, true);
         }
     }
 
@@ -51,12 +56,10 @@ impl DeletedKeys {
         }
     }
 
-    /// Forgets the deletions up to the version `seen`. If the others still reach the limit, all keys keep their places.
-    pub(super) fn forget(&mut self, seen: u64) {
-        let rest = self.select_after(seen).unwrap_or_default();
-        if rest.has_room() {
-            *self = rest;
-        }
+    /// Forgets the deletions up to the version `seen`.
+    pub(super) fn forget(&mut self, seen: u64, present: &Section) {
+        *self = self.select_after(seen).unwrap_or_default();
+        self.reserve(present);
     }
 
     fn select_after(&self, seen: u64) -> Option<Self> {
@@ -74,7 +77,7 @@ impl DeletedKeys {
         }
     }
 
-    fn has_room(&self) -> bool {
+    pub(super) fn has_room(&self) -> bool {
         self.json_bytes() < DELETED_KEYS_BYTES_MAX
     }
 

@@ -7,6 +7,7 @@ use crate::HubError;
 use crate::limits::TwinLimits;
 use crate::registry::IfMatch;
 use crate::time::UnixMs;
+use crate::twin::Unconfirmed;
 use crate::twin::check::check;
 use crate::twin::document::{Object, Twin};
 use crate::twin::merge::merge;
@@ -131,9 +132,25 @@ impl Twin {
         let seen = version.min(self.desired.version);
         let is_changed = seen > self.desired_seen;
         self.desired_seen = self.desired_seen.max(seen);
-        self.deleted.forget(self.desired_seen);
-        self.unconfirmed.take_if(|unconfirmed| is_changed && unconfirmed.version <= seen);
+        if is_changed {
+            self.deleted.forget(seen, &self.desired);
+            self.unconfirmed.take_if(|unconfirmed| unconfirmed.version <= seen);
+        }
         is_changed
+    }
+
+    /// Records a session that was sent missed changes, and has ended without a proof. Returns whether anything has changed.
+    ///
+    /// A device with short sessions never gives a proof. At the limit, deletions that two sessions were sent make room for new ones.
+    pub fn note_unconfirmed(&mut self, session: Unconfirmed) -> bool {
+        let is_missed = (self.desired_seen + 1..=self.desired.version).contains(&session.version);
+        if is_missed {
+            let sent_twice = self.unconfirmed.replace(session).map_or(0, |it| it.version);
+            if !self.deleted.has_room() {
+                self.deleted.forget(sent_twice.min(session.version), &self.desired);
+            }
+        }
+        is_missed
     }
 
     /// Changes the desired properties, and returns the notification for the device.
@@ -163,9 +180,9 @@ impl Twin {
             }
         };
         let values = change_values("properties.desired", &section.values, change, counted_max)?;
-        self.deleted.note(&section.values, &values, version);
-        section.values = values;
+        let old = std::mem::replace(&mut section.values, values);
         section.version = version;
+        self.deleted.note(&old, section);
         Ok(notice.unwrap_or_else(|| DesiredNotice::new(&section.values, version)))
     }
 }

@@ -60,17 +60,16 @@ pub(in crate::partition) fn mark_desired_seen<R: Records>(
     Ok(Outcome::Done)
 }
 
-/// Ignores deleted identities, and versions that are no longer the missed ones.
+/// Ignores deleted identities, and versions that the device has received.
 pub(in crate::partition) fn note_unconfirmed<R: Records>(
     identity: &IdentityId,
     unconfirmed: Unconfirmed,
     records: &mut R,
 ) -> ApplyResult<R> {
-    if let Some(twin) = records.twin(identity)?
-        && twin.desired.version == unconfirmed.version
-        && twin.desired_seen < unconfirmed.version
+    if let Some(mut twin) = records.twin(identity)?
+        && twin.note_unconfirmed(unconfirmed)
     {
-        records.put_twin_properties(identity, &Twin { unconfirmed: Some(unconfirmed), ..twin });
+        records.put_twin_properties(identity, &twin);
     }
     Ok(Outcome::Done)
 }

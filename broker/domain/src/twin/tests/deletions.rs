@@ -77,3 +77,23 @@ fn keys_keep_their_places_while_later_deletions_fill_the_twin() {
     let notice = missed(&change(&twin, r#"{"fan":null}"#).twin);
     assert_eq!([notice.get("large"), notice.get("fan")], [Some(&Value::Null); 2]);
 }
+
+/// Some sessions lose their notification, and some follow more deletions than the twin notes.
+#[test]
+fn a_device_that_never_proves_an_arrival_keeps_no_deleted_key() {
+    let (mut twin, mut copy, mut job) = (Twin::new(UnixMs(1)), Object::new(), 0);
+    for session in 0..40 {
+        for _ in 0..[30, 30, 400, 1, 30, 400, 400][session % 7] {
+            job += 1;
+            twin =
+                change(&twin, &format!(r#"{{"job{:040}":1,"job{job:040}":null}}"#, job + 20)).twin;
+        }
+        assert!(twin.missed_notice().unwrap().body.len() < 2 * DELETED_KEYS_BYTES_MAX);
+        if session % 3 != 2 {
+            merge(&mut copy, missed(&twin));
+            assert_eq!(copy, twin.desired.values, "{session}");
+        }
+        let version = twin.desired.version;
+        twin.note_unconfirmed(Unconfirmed { version, sessions: 1, ended: UnixMs(1) });
+    }
+}
