@@ -5,10 +5,12 @@ mod consumer;
 mod position;
 mod show;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::Write;
+use std::time::Duration;
 
 use clap::Args;
+use ironhub_client::{ClientError, RestClient};
 use ironhub_domain::ids::PartitionId;
 use ironhub_domain::loss::LossKind;
 
@@ -18,6 +20,7 @@ pub(crate) use consumer::Consumer;
 pub(crate) use position::StartAt;
 
 const DEFAULT_GROUP: &str = "$Default";
+const LOSSES_EVERY: Duration = Duration::from_secs(3);
 
 const EXAMPLES: &str = "\
 Show new events until Ctrl-C:
@@ -89,13 +92,49 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
         hub.amqps.host,
         args.consumer_group.as_deref().unwrap_or("an observer, which changes no lag")
     ));
-    if args.from != StartAt::Latest {
-        // The numbers show no gap at the start or the end of a partition. A policy that may only read events gets no losses.
-        let losses = hub.rest().losses().await.unwrap_or_default();
-        for loss in losses.iter().filter(|loss| loss.kind == LossKind::Writes) {
-            eprintln!("the hub has lost data: {}", loss.summary);
+    let mut losses =
+        Losses { hub: (args.from != StartAt::Latest).then(|| hub.rest()), shown: HashSet::new() };
+    tokio::select! {
+        printed = print(args, &mut consumer) => printed?,
+        () = losses.watch() => {}
+    }
+    consumer.close().await;
+    losses.print_new().await;
+    Ok(())
+}
+
+/// The acknowledged data that the hub has lost. The sequence numbers show no gap at the start or the end of a partition.
+struct Losses {
+    /// `None` if they are of no interest.
+    hub: Option<RestClient>,
+    shown: HashSet<String>,
+}
+
+impl Losses {
+    /// Never returns. The hub may find damage only when this command reads it.
+    async fn watch(&mut self) {
+        loop {
+            self.print_new().await;
+            tokio::time::sleep(LOSSES_EVERY).await;
         }
     }
+
+    async fn print_new(&mut self) {
+        let Some(hub) = &self.hub else { return };
+        let status = hub.status().await;
+        // A policy that may only read events gets no status.
+        self.hub.take_if(|_| matches!(status, Err(ClientError::Refused { status: 401 | 403, .. })));
+        for problem in status.into_iter().flat_map(|status| status.monitoring.problems) {
+            if problem.name == LossKind::Writes.problem_name()
+                && self.shown.insert(problem.summary.clone())
+            {
+                eprintln!("the hub has lost data: {}", problem.summary);
+            }
+        }
+    }
+}
+
+async fn print(args: &EventsArgs, consumer: &mut Consumer) -> Result<(), CommandError> {
     let colored = colored_stdout();
     let mut left = args.count;
     let mut expected = HashMap::new();
@@ -118,6 +157,5 @@ pub async fn run(args: &EventsArgs) -> Result<(), CommandError> {
         writeln!(std::io::stdout(), "{line}")?;
         left = left.map(|left| left - 1);
     }
-    consumer.close().await;
     Ok(())
 }

@@ -36,7 +36,8 @@ impl LossKind {
         }
     }
 
-    fn problem_name(self) -> &'static str {
+    /// The name of its problem in the status.
+    pub fn problem_name(self) -> &'static str {
         match self {
             Self::Writes => "WritesLost",
             Self::Events => "EventsLost",

@@ -144,6 +144,17 @@ def test_readers_and_backups_report_damaged_events_and_continue(single, hubs, tm
     assert read_sequences(restored)[:-1] == found[:-1]
 
 
+def test_the_first_reader_after_a_start_learns_of_a_lost_file(single):
+    device = single.device("sensor")
+    eventhub.send(device, 20)
+    single.stop()
+    (file,) = (single.data / "events").glob("*.events")
+    file.unlink()
+    single.start()
+    eventhub.send(device, 1)
+    assert "the events 0 to 19 of partition 0" in cli(single, "events", "--from", "earliest", "--count", "1").stderr
+
+
 def test_a_restart_does_not_hide_known_damage(single):
     eventhub.send(single.device("sensor"), 20)
     single.stop()
