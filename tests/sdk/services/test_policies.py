@@ -206,3 +206,19 @@ def test_an_outdated_etag_neither_restores_a_renewed_key_nor_a_deleted_policy(hu
         assert put_back(read) == 200
         assert hub.registry.request(method, f"/policies/tagged{path}", body).status in (200, 204)
         assert put_back(read) == 412
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "method", "change"),
+    [
+        ("/policies/kept", {"rights": "RegistryRead"}, "PUT", {"rights": "ServiceConnect"}),
+        ("/accounts/kept", {"password": "correct horse battery"}, "PATCH", {"groups": ["theirs"]}),
+    ],
+)
+def test_a_deletion_needs_the_current_etag(hub, path, body, method, change):
+    request = hub.registry.request
+    request("PUT", path, body)
+    outdated = request("GET", path).headers["etag"]
+    request(method, path, change)
+    etags = (outdated, request("GET", path).headers["etag"])
+    assert [request("DELETE", path, None, {"If-Match": etag}).status for etag in etags] == [412, 204]

@@ -45,8 +45,8 @@ request! {
     /// Replaces a key of a shared access policy, or swaps its keys.
     41 RegeneratePolicyKey { 1 name: String, 2 key: PolicyKey } -> Policy, Change at |_| Place::Hub;
 
-    /// Deletes a shared access policy.
-    42 DeletePolicy { 1 name: String } -> (), Change at |_| Place::Hub;
+    /// Deletes a shared access policy. Version 0.2 ignores `if_match`.
+    42 DeletePolicy { 1 name: String, 2 if_match: Option<IfMatch> } -> (), Change at |_| Place::Hub;
 
     /// Creates or replaces a certificate authority. The hub sets its ETag and times.
     43 PutAuthority { 1 authority: Authority, 2 if_match: Option<IfMatch> } -> Authority,

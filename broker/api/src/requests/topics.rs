@@ -130,7 +130,8 @@ request! {
     } -> Account, Change at |_| Place::Hub;
 
     /// Deletes an account with its rules and sessions. Its retained messages stay.
-    318 DeleteAccount { 1 name: String } -> (), Change at |_| Place::Hub;
+    /// Version 0.2 ignores `if_match`.
+    318 DeleteAccount { 1 name: String, 2 if_match: Option<IfMatch> } -> (), Change at |_| Place::Hub;
 
     /// Keeps the envelopes of these lanes in the outbox for a limited time. Replaces the lanes with the same `id`, and returns whether
     /// those were paused until now.

@@ -47,7 +47,12 @@ fn a_node_that_is_cut_off_does_not_use_a_deleted_policy() {
             faults.without_raft.insert(3);
             faults.without_links.insert(3);
         });
-        cluster.node(2).leader.call(DeletePolicy { name: "device".into() }).await.unwrap();
+        cluster
+            .node(2)
+            .leader
+            .call(DeletePolicy { name: "device".into(), if_match: None })
+            .await
+            .unwrap();
         assert!(cluster.node(2).leader.policies().get("device").is_none(), "the policy is in use");
         assert!(!cut_off.has_facts(), "the policy is in use on the node that is cut off");
     });

@@ -174,7 +174,9 @@ answers! { leader:
         leader.system_records().set_policy(policy, must_be_new, if_match.unwrap_or(IfMatch::Any)).await
     };
     RegeneratePolicyKey { name, key } => leader.system_records().regenerate_policy_key(&name, key).await;
-    DeletePolicy { name } => leader.system_records().delete_policy(&name).await;
+    DeletePolicy { name, if_match } => {
+        leader.system_records().delete_policy(&name, if_match.unwrap_or(IfMatch::Any)).await
+    };
     PutAuthority { authority, if_match } => leader.system_records().put_authority(authority, if_match).await;
     DeleteAuthority { name, if_match } => leader.system_records().delete_authority(&name, if_match).await;
     ListConsumerGroups {} => leader.system_records().consumer_groups();
@@ -417,7 +419,9 @@ answers! { leader:
     PutAccount { name, change, is_new, if_match } => {
         leader.topic_access().put_account(name, change, is_new, if_match.unwrap_or(IfMatch::Any)).await
     };
-    DeleteAccount { name } => leader.topic_access().delete_account(name).await;
+    DeleteAccount { name, if_match } => {
+        leader.topic_access().delete_account(name, if_match.unwrap_or(IfMatch::Any)).await
+    };
 
     AdmitReceiver { key, claim } => leader.event_logs().admit_receiver(key, claim).await;
     HoldReceiver { key, claim, admission } => leader.event_logs().hold_receiver(key, claim, admission).await;

@@ -1,7 +1,7 @@
 //! Data of the hub itself, which is in the system partition: shared access policies, authorities and consumer groups.
 
 use ironhub_domain::HubError;
-use ironhub_domain::auth::{Authority, Policy};
+use ironhub_domain::auth::{Authority, Policy, PolicySet};
 use ironhub_domain::device::Authentication;
 use ironhub_domain::document::DocumentKind;
 use ironhub_domain::partition::hub::DEFAULT_CONSUMER_GROUP;
@@ -86,11 +86,9 @@ impl SystemRecords<'_> {
         if_match: &IfMatch,
         decide: impl Fn(Option<&Policy>) -> Result<Policy, HubError>,
     ) -> Result<(Policy, bool), HubError> {
+        let _lock = self.leader.system()?.policies.lock().await;
         for _ in 0..POLICY_ATTEMPTS_MAX {
-            let policies = records::policies(self.leader.state.store()).map_err(hub_error)?;
-            let policies = policies.unwrap_or_default();
-            if_match.check_tag(&policies.etag())?;
-            let before = policies.get(name).cloned();
+            let before = self.read_policies(if_match)?.get(name).cloned();
             let policy = decide(before.as_ref())?;
             let is_new = before.is_none();
             match self.change_system(&Command::PutPolicy { policy: policy.clone(), before }).await {
@@ -102,8 +100,16 @@ impl SystemRecords<'_> {
         Err(HubError::Busy)
     }
 
+    fn read_policies(self, if_match: &IfMatch) -> Result<PolicySet, HubError> {
+        let policies =
+            records::policies(self.leader.state.store()).map_err(hub_error)?.unwrap_or_default();
+        if_match.check_tag(&policies.etag()).map(|()| policies)
+    }
+
     /// Deletes a shared access policy. Returns `PolicyNotFound` if the policy does not exist.
-    pub(crate) async fn delete_policy(self, name: &str) -> Result<(), HubError> {
+    pub(crate) async fn delete_policy(self, name: &str, if_match: IfMatch) -> Result<(), HubError> {
+        let _lock = self.leader.system()?.policies.lock().await;
+        self.read_policies(&if_match)?;
         self.change_system(&Command::DeletePolicy(name.to_owned())).await.map(drop)
     }
 

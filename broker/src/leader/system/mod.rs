@@ -50,6 +50,8 @@ pub(crate) struct SystemScope {
     pub(super) hierarchy: Mutex<()>,
     /// Locked while the positions of consumer groups are stored.
     pub(super) positions: Mutex<()>,
+    /// Locked while a policy changes, because the command that deletes one has no condition.
+    pub(super) policies: Mutex<()>,
     /// Locked while the rules or an account of free topics change.
     pub(super) topic_access: Mutex<()>,
     /// Locked while the layout of the partitions changes.
@@ -74,6 +76,7 @@ impl SystemScope {
             transfers: Mutex::default(),
             hierarchy: Mutex::default(),
             positions: Mutex::default(),
+            policies: Mutex::default(),
             topic_access: Mutex::default(),
             layout: Mutex::default(),
             losses: Mutex::default(),

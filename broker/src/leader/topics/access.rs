@@ -105,10 +105,15 @@ impl TopicAccess<'_> {
     }
 
     /// Deletes the rules first, so that no later account gets them after a failure.
-    pub(in crate::leader) async fn delete_account(self, name: String) -> Result<(), HubError> {
+    pub(in crate::leader) async fn delete_account(
+        self,
+        name: String,
+        if_match: IfMatch,
+    ) -> Result<(), HubError> {
         let _lock = self.leader.system()?.topic_access.lock().await;
         let records = self.leader.system_records();
-        records.document(DocumentKind::Account, &name)?;
+        let account: Account = read(&records.document(DocumentKind::Account, &name)?)?;
+        if_match.check_tag(&account.etag())?;
         let ((mut list, etag), who) =
             (self.leader.state.read_topic_rules()?, Owner::Account(name.clone()).label());
         if list.rules.extract_if(.., |rule| rule.who == who).count() > 0 {

@@ -48,6 +48,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .role(Role::Owner)
     .doc("Delete an account with its rules and sessions", DONE)
+    .conditional()
     .changes(Subject::Hub, "Deleted the account {}"),
 ];
 
@@ -111,6 +112,7 @@ async fn put(call: Call<'_>, is_new: bool) -> Result<Reply, HttpError> {
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
-    checked_router(&call)?.call(DeleteAccount { name: call.id().into() }).await?;
+    let if_match = if_match(&call.head.headers)?;
+    checked_router(&call)?.call(DeleteAccount { name: call.id().into(), if_match }).await?;
     Ok(no_content())
 }

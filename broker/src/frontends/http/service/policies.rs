@@ -56,6 +56,7 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     })
     .role(Role::Owner)
     .doc("Delete a shared access policy", DONE)
+    .conditional()
     .changes(Subject::Hub, "Deleted the policy {}"),
     Operation::new("POST", &["policies/{}/regenerate"], "regenerate_policy_key", ACCESS, |call| {
         Box::pin(regenerate(call))
@@ -106,7 +107,8 @@ async fn put(call: Call<'_>) -> Result<Reply, HttpError> {
 }
 
 async fn delete(call: Call<'_>) -> Result<Reply, HttpError> {
-    call.context.router.call(DeletePolicy { name: call.name().to_owned() }).await?;
+    let if_match = if_match(&call.head.headers)?;
+    call.context.router.call(DeletePolicy { name: call.name().to_owned(), if_match }).await?;
     Ok(no_content())
 }
 

@@ -73,7 +73,7 @@ fn a_policy_that_is_deleted_during_a_key_change_stays_deleted() {
             .unwrap();
         let (regenerated, deleted) = tokio::join!(
             hub.leader.system_records().regenerate_policy_key("mine", PolicyKey::Primary),
-            hub.leader.system_records().delete_policy("mine")
+            hub.leader.system_records().delete_policy("mine", IfMatch::Any)
         );
         assert_eq!(deleted, Ok(()));
         let gone = HubError::PolicyNotFound("mine".into());

@@ -75,7 +75,7 @@ fn a_session_ends_when_its_policy_key_is_removed() {
                 "the right is taken away" => {
                     set(Permissions::SERVICE_CONNECT, POLICY_KEY, OTHER_KEY).await;
                 }
-                _ => hub.leader.system_records().delete_policy("mine").await.unwrap(),
+                _ => hub.leader.system_records().delete_policy("mine", IfMatch::Any).await.unwrap(),
             }
             if stays {
                 hub.review_sessions().await;
@@ -103,7 +103,7 @@ fn a_credential_is_valid_until_it_or_the_device_is_removed() {
         assert!(is_valid(by_key) && is_valid(by_policy) && !is_valid(Default::default()));
         hub.set_authentication(AuthenticationRequest::Sas(keys(OTHER_KEY))).await;
         assert!(!is_valid(by_key) && is_valid(by_policy));
-        hub.leader.system_records().delete_policy("mine").await.unwrap();
+        hub.leader.system_records().delete_policy("mine", IfMatch::Any).await.unwrap();
         assert!(!is_valid(by_policy));
         let by_key = mark(key_token(device(), OTHER_KEY)).await;
         assert!(is_valid(by_key));
