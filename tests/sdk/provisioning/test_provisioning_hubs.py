@@ -291,3 +291,13 @@ def test_weights_spread_the_devices_of_a_group(hub, other):
     assert {device.register()["assignedHub"] for device in devices} == {OWN, OTHER}
     ironhub(hub, "enrollment", "hub", "delete", OTHER)
     assert {device.register()["assignedHub"] for device in devices} == {OWN}
+
+
+def test_a_link_that_must_be_new_replaces_no_other(hub, other):
+    def link(weight):
+        body = {"connectionString": other.service, "weight": weight}
+        return hub.registry.request("PUT", f"/provisioning/linkedHubs/{OTHER}", body, {"If-None-Match": "*"}).status
+
+    hub.registry.request("DELETE", f"/provisioning/linkedHubs/{OTHER}")
+    assert [link(5), link(7)] == [200, 412]
+    assert ironhub(hub, "enrollment", "hub", "list").stdout == f"{OTHER}\tiothubowner\t5\n"
