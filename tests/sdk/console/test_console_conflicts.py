@@ -88,7 +88,7 @@ def test_policy_forms_keep_the_permissions_of_others(hub, owner):
     owner.fill("Name", "backend")
     owner.click("RegistryRead: read devices with their keys", "checkbox")
     assert [put("ServiceConnect", {"If-None-Match": "*"}) for _ in range(2)] == [201, 412]
-    owner.expected_failures = {412}
+    # No request may fail here: during an upgrade, the leader can ignore its condition.
     refuse(owner, "Save", "The policy backend exists already.")
 
     owner.open("access")
@@ -103,7 +103,13 @@ def test_forms_of_policies_and_accounts_keep_a_change_that_overtakes_their_own(h
     def put(rights):
         hub.registry.request("PUT", "/policies/raced", {"rights": rights})
 
-    put("ServiceConnect")
+    owner.open("access")
+    owner.click("Create policy…")
+    owner.fill("Name", "raced")
+    owner.click("RegistryRead: read devices with their keys", "checkbox")
+    overtake(owner, "/policies/raced", lambda: put("ServiceConnect"))
+    refuse(owner, "Save", "The policy raced exists already.")
+
     owner.open("access")
     owner.click("Edit raced")
     owner.click("RegistryRead: read devices with their keys", "checkbox")

@@ -195,9 +195,12 @@ function editPolicy(policy, refresh) {
         .join(", ");
       if (lost) ask(`All clients of this policy lose ${lost}. ${await describeDevices(lost, signal)}`);
       const [url, body] = [path`/policies/${name}`, { rights: rights.join(", ") }];
+      const exists = `The policy ${name} exists already.`;
+      // A leader of version 0.2 ignores the condition of `createNew`.
+      if (!policy && (await readPolicy(name)).json.keyName) throw new Error(exists);
       if (policy)
         await patchUnchanged(url, policy, body, { method: "PUT", read: () => readPolicy(name) }).finally(refresh);
-      else await createNew(url, `The policy ${name} exists already.`, { body }).finally(refresh);
+      else await createNew(url, exists, { body }).finally(refresh);
       return policy
         ? `The policy ${name} is saved.`
         : [
