@@ -34,35 +34,21 @@ def wait_for_desired(program, version):
         pass
 
 
-def is_lost(hub, program, kind, device):
-    """Waits for a C2D message. Returns whether the SDK acknowledged it without passing it to the application.
-
-    The Node SDK reconnects to renew its token, and removes its handlers before the MQTT connection ends. Messages that
-    arrive in between are lost, also on Azure (Azure/azure-iot-sdk-node issue 1215)."""
-    if kind.client != NODE or not kind.transport.startswith("MQTT"):
-        return False
-    until(lambda: not program.empty() or hub.registry.queued(device.id) == 0, "a C2D message or its acknowledgement")
-    program.ask("ping")
-    return program.empty()
-
-
 @pytest.fixture(scope="module")
 def renewed(hub, agent, service):
     """Uses all features on a device of each kind while its token is renewed a few times."""
     one_sender = threading.Lock()
 
-    def send_command(program, kind, device, body):
-        """Sends a C2D message until the client receives it. Only one loss is tolerated."""
-        for _ in range(2):
-            with one_sender:
-                service.send(device.id, body)
-            while not is_lost(hub, program, kind, device):
-                message = program.take()
-                program.settle(message)
-                # A message whose delivery was interrupted by a reconnection is delivered twice.
-                if message["body"] == body.encode():
-                    return
-        raise AssertionError(f"{device.id} acknowledged {body!r} twice without receiving it")
+    def send_command(program, device, body):
+        """Sends a C2D message, and waits until the client has received it."""
+        with one_sender:
+            service.send(device.id, body)
+        while True:
+            message = program.take()
+            program.settle(message)
+            # A message whose delivery was interrupted by a reconnection is delivered twice.
+            if message["body"] == body.encode():
+                return
 
     def run(kind):
         device = hub.device(f"renewing-{kind.name}")
@@ -78,7 +64,7 @@ def renewed(hub, agent, service):
             while time.monotonic() < end:
                 program.send({"body": f"{count}".encode(), "app": []})
                 if count % 10 == 0:
-                    send_command(program, kind, device, f"c2d {count}")
+                    send_command(program, device, f"c2d {count}")
                     twin = hub.registry.update_twin(device, {"properties": {"desired": {"count": count}}})
                     wait_for_desired(program, twin["properties"]["desired"]["$version"])
                     # A method call fails if the client reconnects at that moment, so call again.

@@ -1,4 +1,5 @@
 // Operations of device and module clients of azure-iot-device, over all transports.
+import { once } from "node:events";
 import { Readable } from "node:stream";
 
 import { require } from "./sdk.mjs";
@@ -87,6 +88,35 @@ export function devices(emit) {
     async c2d(request) {
       const { client, tokens } = find(request);
       watchMessages(request.client, client, tokens);
+    },
+    // After its response, lets messages pile up in the socket for 3 s. Then sends telemetry, and ends the connection
+    // before it reads from the socket, or with `answerAndClose` after the answer.
+    async stall(request) {
+      const { client } = find(request);
+      setImmediate(async () => {
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3000);
+        const answer = client.sendEvent(new Message("awake"));
+        // The SDK writes the packet after a few promises.
+        for (let turn = 0; turn < 100; turn++) await null;
+        if (request.end === "renew")
+          return client.setOptions({
+            tokenRenewal: { tokenValidTimeInSeconds: 3600, tokenRenewalMarginInSeconds: 900 },
+          });
+        if (request.end === "answerAndClose") await answer;
+        await client.close();
+        emit({ event: "closed", client: request.client });
+      });
+    },
+    // Subscribes, and closes the client after the first message. With `chatter`, it sends telemetry until then.
+    async closeAtMessage(request) {
+      const { client, tokens } = find(request);
+      watchMessages(request.client, client, tokens);
+      const arrival = once(client, "message");
+      while (request.chatter && tokens.size === 0) await client.sendEvent(new Message("chatter"));
+      await arrival;
+      if (request.reply) await client.sendEvent(new Message("reply"));
+      await client.close();
+      emit({ event: "closed", client: request.client });
     },
     async settle(request) {
       const { client, tokens } = find(request);

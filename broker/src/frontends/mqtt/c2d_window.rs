@@ -7,6 +7,7 @@ use ironhub_domain::time::UnixMs;
 use ironhub_wire::mqtt::device_topic::C2dTopic;
 use ironhub_wire::mqtt::encode::Outgoing;
 use ironhub_wire::mqtt::packet::{Delivery, PacketId, QoS};
+use tokio::time::Instant;
 
 use super::write_buffer::WriteBuffer;
 
@@ -19,14 +20,23 @@ pub(super) const WINDOW: u32 = 16;
 struct Sent {
     id: PacketId,
     sequence: u64,
-    lock: LockToken,
+    attempt: Attempt,
+}
+
+/// A delivery that waits for its PUBACK.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt {
+    pub(super) lock: LockToken,
+    pub(super) sent: Instant,
+    /// No earlier attempt has counted.
+    pub(super) is_first: bool,
 }
 
 /// Messages that were sent with QoS 1 and are not acknowledged. Uses no memory while it is empty.
 #[derive(Default)]
 pub(super) struct C2dWindow {
     sent: Vec<Sent>,
-    /// Messages of free topics have used up the Receive Maximum.
+    /// Messages of free topics have used up the Receive Maximum, or a PUBACK would be in doubt.
     postponed: Box<[Locked]>,
     /// Number of messages that need no PUBACK any more, but whose settlement is not stored yet.
     settling: u32,
@@ -57,7 +67,7 @@ impl C2dWindow {
         write_buffer: &mut WriteBuffer,
     ) -> WriteOutcome {
         if let Some(sent) = self.sent.iter_mut().find(|sent| sent.sequence == message.sequence) {
-            sent.lock = message.lock;
+            sent.attempt.lock = message.lock;
             return WriteOutcome::AwaitsPuback;
         }
         let topic = topic(message, identity);
@@ -82,8 +92,9 @@ impl C2dWindow {
         match delivery {
             Delivery::AtLeastOnce(id) => {
                 let sequence = message.sequence;
-                let lock = message.lock;
-                self.sent.push(Sent { id, sequence, lock });
+                let is_first = message.delivery_count == 0;
+                let attempt = Attempt { lock: message.lock, sent: Instant::now(), is_first };
+                self.sent.push(Sent { id, sequence, attempt });
                 WriteOutcome::AwaitsPuback
             }
             Delivery::AtMostOnce | Delivery::ExactlyOnce(_) => WriteOutcome::Complete,
@@ -111,6 +122,10 @@ impl C2dWindow {
         None
     }
 
+    pub(super) fn has_postponed(&self) -> bool {
+        !self.postponed.is_empty()
+    }
+
     #[inline]
     pub(super) fn take_postponed(&mut self, window: usize) -> Option<Locked> {
         if self.postponed.is_empty() || self.sent.len() >= window {
@@ -122,14 +137,14 @@ impl C2dWindow {
         first
     }
 
-    /// Handles a PUBACK. Returns the lock of the message. PUBACKs may arrive in any order, and unknown ones are ignored.
-    pub(super) fn acknowledge(&mut self, id: PacketId) -> Option<LockToken> {
+    /// Handles a PUBACK. PUBACKs may arrive in any order, and unknown ones are ignored.
+    pub(super) fn acknowledge(&mut self, id: PacketId) -> Option<Attempt> {
         let at = self.sent.iter().position(|sent| sent.id == id)?;
-        let Sent { lock, .. } = self.sent.remove(at);
+        let Sent { attempt, .. } = self.sent.remove(at);
         if self.sent.is_empty() {
             self.sent = Vec::new();
         }
-        Some(lock)
+        Some(attempt)
     }
 
     pub(super) fn begin_settlement(&mut self) {
@@ -221,7 +236,7 @@ mod tests {
         let ids: Vec<_> = (1..=3).map(|n| sent(&mut c2d_window, &locked(n, n as u8)).0).collect();
         assert_eq!(ids, [1, 2, 3]);
         let ack = |c2d_window: &mut C2dWindow, id| {
-            c2d_window.acknowledge(PacketId::new(id).unwrap()).map(|lock| lock.0[0])
+            c2d_window.acknowledge(PacketId::new(id).unwrap()).map(|attempt| attempt.lock.0[0])
         };
         assert_eq!(ack(&mut c2d_window, 2), Some(2));
         assert_eq!(ack(&mut c2d_window, 2), None, "once");
@@ -261,7 +276,7 @@ mod tests {
         assert_eq!(outcome, WriteOutcome::AwaitsPuback);
         assert!(write_buffer.end().is_empty());
         let ack = c2d_window.acknowledge(PacketId::new(7).unwrap());
-        assert_eq!(ack, Some(LockToken([2; 16])));
+        assert_eq!(ack.map(|attempt| attempt.lock), Some(LockToken([2; 16])));
         assert_eq!(c2d_window.sent.capacity(), 0, "an idle connection uses no memory");
     }
 

@@ -23,6 +23,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
 use super::deadlines::Deadlines;
+use super::doubts::Doubts;
 use super::downlink::Downlink;
 use super::errors::{Cause, connack_code};
 use super::provisioning::{self, Applicant};
@@ -421,6 +422,7 @@ async fn log_in(
         );
     }
     downlink.renewer = Renewer::new(&identity, peer, &context.router);
+    downlink.doubts = Doubts::new(name.client_type.as_deref(), Instant::now());
     downlink.report_features(&device);
     let device = DevicePart {
         identity,

@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::c2d_window::{C2dWindow, WINDOW, WriteOutcome};
+use super::doubts::Doubts;
 use super::renewal::{self, Renewer};
 use super::requests::{Request, Requests, SubscriptionAck, publish_at_most_once};
 use super::subscriptions::Subscriptions;
@@ -57,6 +58,7 @@ pub(super) struct Downlink {
     finishing: bool,
     /// Set if the hub has issued the certificate of the connection.
     pub(super) renewer: Option<Box<Renewer>>,
+    pub(super) doubts: Option<Box<Doubts>>,
 }
 
 impl Downlink {
@@ -85,6 +87,7 @@ impl Downlink {
             send_maximum: terms.send_maximum,
             finishing: false,
             renewer: None,
+            doubts: None,
         }
     }
 
@@ -106,7 +109,12 @@ impl Downlink {
     /// The next time at which `poll` has work to do.
     pub(super) fn due(&self) -> Option<Instant> {
         let again = self.requests.as_ref().and_then(|requests| requests.due());
-        again.into_iter().chain(self.hold_until).min()
+        let doubts = self
+            .doubts
+            .as_ref()
+            .filter(|_| !self.finishing)
+            .and_then(|doubts| doubts.due(self.c2d_window.has_postponed()));
+        again.into_iter().chain(self.hold_until).chain(doubts).min()
     }
 
     /// Stores the session if its expiry changes.
@@ -125,9 +133,13 @@ impl Downlink {
         options: FilterOptions,
         identity: &IdentityId,
     ) -> ReasonCode {
+        self.on_request();
         let (before, mut requested) = (self.subscriptions.clone(), Subscriptions::default());
         requested.add(filter, options.qos, 0, identity);
         let requested = requested.features();
+        if let Some(doubts) = self.doubts.as_mut().filter(|_| requested.c2d) {
+            doubts.on_subscribe(Instant::now());
+        }
         self.held.c2d &= !requested.c2d;
         self.held.methods &= !requested.methods;
         self.held.desired &= !requested.desired;
@@ -142,6 +154,7 @@ impl Downlink {
 
     /// The same for an UNSUBSCRIBE. Returns whether the subscription existed.
     pub(super) fn unsubscribe(&mut self, filter: &str, identity: &IdentityId) -> bool {
+        self.on_request();
         let existed = self.subscriptions.remove(filter, identity);
         self.is_changed |= existed;
         existed
@@ -210,12 +223,46 @@ impl Downlink {
 
     /// Handles the PUBACK of a cloud-to-device message, which completes it (device-protocols.md 2.10). An error code rejects it.
     pub(super) fn puback(&mut self, ack: Ack) {
-        if let Some(lock) = self.c2d_window.acknowledge(ack.id) {
-            self.settle(
-                lock,
-                if ack.code.is_error() { Settlement::Reject } else { Settlement::Complete },
-            );
+        let Some(attempt) = self.c2d_window.acknowledge(ack.id) else { return };
+        if ack.code.is_error() {
+            self.settle(attempt.lock, Settlement::Reject);
+        } else if !self
+            .doubts
+            .as_mut()
+            .is_some_and(|doubts| doubts.on_puback(attempt, Instant::now()))
+        {
+            self.settle(attempt.lock, Settlement::Complete);
         }
+    }
+
+    /// Must be called for each PUBLISH, SUBSCRIBE and UNSUBSCRIBE.
+    #[inline]
+    pub(super) fn on_request(&mut self) {
+        if let Some(doubts) = &mut self.doubts {
+            doubts
+                .on_request(Instant::now())
+                .into_iter()
+                .for_each(|lock| self.settle(lock, Settlement::Complete));
+        }
+    }
+
+    /// Must be called after [`Self::poll`] if the hub owes the client no PUBACK.
+    pub(super) fn on_acknowledged(&mut self) {
+        if let Some(doubts) = &mut self.doubts
+            && !self.requests.as_ref().is_some_and(|requests| requests.is_storing())
+        {
+            doubts.on_answered(Instant::now());
+        }
+    }
+
+    /// Completes the messages whose PUBACK time has proven. Returns whether new ones may be sent. If the connection closes,
+    /// those in doubt return to the queue.
+    fn poll_doubts(&mut self) -> bool {
+        let Some(doubts) = self.doubts.as_mut().filter(|_| !self.finishing) else { return true };
+        let now = Instant::now();
+        let (proven, may_send) = (doubts.take_proven(now), doubts.may_send(now));
+        proven.into_iter().for_each(|lock| self.settle(lock, Settlement::Complete));
+        may_send
     }
 
     /// The cloud-to-device messages that count for the Receive Maximum.
@@ -270,7 +317,11 @@ impl Downlink {
             (self.hold_until, self.held) = (None, Features::default());
             self.report_features(device);
         }
-        let window = usize::from(self.send_maximum).saturating_sub(others);
+        let window = if self.poll_doubts() {
+            usize::from(self.send_maximum).saturating_sub(others)
+        } else {
+            0
+        };
         while !self.finishing
             && let Some(message) = self.c2d_window.take_postponed(window)
         {

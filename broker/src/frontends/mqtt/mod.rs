@@ -6,7 +6,7 @@
 //! [`write_buffer`] use memory that the connections of a thread share.
 //!
 //! [`downlink`] handles subscriptions and all messages to the client. It uses [`requests`] for calls to the device
-//! actor, and [`c2d_window`] for unacknowledged cloud-to-device messages.
+//! actor, and [`c2d_window`] for unacknowledged cloud-to-device messages. [`doubts`] delays some of them for the Node SDK.
 //!
 //! [`topics`] is the part for free topics. The connection of an [`account`] has only this part, and that of a device gets it at its first use.
 //!
@@ -18,6 +18,7 @@ mod c2d_window;
 mod connect;
 mod d2c_message;
 mod deadlines;
+mod doubts;
 mod downlink;
 mod errors;
 mod listener;

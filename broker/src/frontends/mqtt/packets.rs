@@ -194,6 +194,7 @@ impl Packets<'_> {
         if let Delivery::ExactlyOnce(_) = publish.delivery {
             return Err(Cause::QoS2);
         }
+        device.downlink.on_request();
         if let Some(request) = parse_iothub_topic(publish.topic) {
             let request = request.map_err(|_| Cause::UnknownTopic(shorten(publish.topic)))?;
             let reply = device.downlink.request(request, publish.payload, &device.session);

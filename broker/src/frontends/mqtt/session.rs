@@ -262,6 +262,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> MqttSession<S> {
             let others = self.topics.open.as_ref().map_or(0, |topics| topics.unacknowledged());
             let polled =
                 downlink.poll(cx, session, identity, inbox, others, &mut self.write_buffer);
+            if self.pending_acks.is_empty() && self.busy.is_none() {
+                downlink.on_acknowledged();
+            }
             self.close_on_error(polled.map_err(Cause::from), false, cx);
         }
         if let (Some(topics), None) = (&mut self.topics.open, &self.closing) {

@@ -15,7 +15,7 @@ pub(super) use ironhub_domain::limits::SUBSCRIPTIONS_MAX;
 
 /// Uses no memory until the first SUBSCRIBE.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Subscriptions(Vec<Granted>);
+pub(super) struct Subscriptions(Box<[Granted]>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Granted {
@@ -78,7 +78,7 @@ impl Subscriptions {
         {
             *known = granted;
         } else if self.0.len() < SUBSCRIPTIONS_MAX {
-            self.0.push(granted);
+            self.0 = std::mem::take(&mut self.0).into_iter().chain([granted]).collect();
         } else {
             return ReasonCode::QUOTA_EXCEEDED;
         }
@@ -87,9 +87,11 @@ impl Subscriptions {
 
     /// Returns whether the subscription existed.
     pub(super) fn remove(&mut self, filter: &str, identity: &IdentityId) -> bool {
-        parse(filter, identity).is_some_and(|subscription| {
-            self.0.extract_if(.., |known| known.subscription == subscription).count() > 0
-        })
+        let Some(subscription) = parse(filter, identity) else { return false };
+        let before = self.0.len();
+        let all = std::mem::take(&mut self.0).into_iter();
+        self.0 = all.filter(|known| known.subscription != subscription).collect();
+        self.0.len() < before
     }
 
     /// The kinds of messages that the device actor must send.
