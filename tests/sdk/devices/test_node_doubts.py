@@ -1,5 +1,7 @@
 """Tests C2D messages that the Node SDK acknowledges just before it ends an MQTT connection."""
 
+import time
+
 import pytest
 
 from programs import BY_NAME
@@ -13,11 +15,12 @@ def kind(request):
 
 @pytest.fixture
 def program(hub, service, start, kind, device):
-    """A client that has subscribed."""
+    """A client that has subscribed more than 2 s ago. Before that, the hub trusts its PUBACKs."""
     program = start(kind, device)
     program.listen()
     service.send(device.id, "first")
     expect(hub, device, program, b"first")
+    time.sleep(2)
     return program
 
 
@@ -70,3 +73,19 @@ def test_program_that_closes_at_a_waiting_message_completes_it(hub, agent, servi
     program.ask("closeAtMessage", reply=reply, chatter=False)
     closed.take()
     expect(hub, device, program, b"restart")
+
+
+def test_program_that_only_sends_and_closes_gets_each_waiting_message_once(hub, service, start, kind, device):
+    received = []
+    for number in range(5):
+        service.send(device.id, f"{number}")
+        program = start(kind, device)
+        program.listen()
+        for _ in range(3):
+            program.send({"body": b"awake", "app": []})
+        program.close()
+        while not program.empty():
+            received.append(int(program.take()["body"]))
+    # A session can end before its message arrives, which then waits for the next one.
+    assert received
+    assert received == list(range(len(received)))

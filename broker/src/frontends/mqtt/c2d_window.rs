@@ -28,15 +28,13 @@ struct Sent {
 pub(super) struct Attempt {
     pub(super) lock: LockToken,
     pub(super) sent: Instant,
-    /// No earlier attempt has counted.
-    pub(super) is_first: bool,
 }
 
 /// Messages that were sent with QoS 1 and are not acknowledged. Uses no memory while it is empty.
 #[derive(Default)]
 pub(super) struct C2dWindow {
     sent: Vec<Sent>,
-    /// Messages of free topics have used up the Receive Maximum, or a PUBACK would be in doubt.
+    /// Messages of free topics have used up the Receive Maximum.
     postponed: Box<[Locked]>,
     /// Number of messages that need no PUBACK any more, but whose settlement is not stored yet.
     settling: u32,
@@ -92,8 +90,7 @@ impl C2dWindow {
         match delivery {
             Delivery::AtLeastOnce(id) => {
                 let sequence = message.sequence;
-                let is_first = message.delivery_count == 0;
-                let attempt = Attempt { lock: message.lock, sent: Instant::now(), is_first };
+                let attempt = Attempt { lock: message.lock, sent: Instant::now() };
                 self.sent.push(Sent { id, sequence, attempt });
                 WriteOutcome::AwaitsPuback
             }
@@ -120,10 +117,6 @@ impl C2dWindow {
             }
         }
         None
-    }
-
-    pub(super) fn has_postponed(&self) -> bool {
-        !self.postponed.is_empty()
     }
 
     #[inline]

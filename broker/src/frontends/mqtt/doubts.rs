@@ -3,8 +3,8 @@
 //! To close or to renew its token, the SDK removes its handlers, waits for the answers to its requests, and sends DISCONNECT
 //! 10 ms later. In this time it acknowledges messages and drops them. It sends no request then, so a later one proves a PUBACK.
 //!
-//! A doubt can cause a repetition. Programs that subscribe, take a waiting message and close would get each one twice, or
-//! without end. So right after a SUBSCRIBE, messages wait for a quiet time instead, and only their first attempt can be in doubt.
+//! A doubt can cause a repetition. Programs that subscribe, take a waiting message and close would get it again and
+//! again. So the messages that are sent right after a SUBSCRIBE are never in doubt.
 
 use std::time::Duration;
 
@@ -17,21 +17,15 @@ use super::c2d_window::{Attempt, WINDOW};
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The time after a SUBSCRIBE in which the waiting messages are sent.
 const START: Duration = Duration::from_secs(2);
-/// Replaces [`PATIENCE`] in that time, and if the doubts hold up other messages.
-const QUIET: Duration = Duration::from_millis(50);
-/// Messages do not wait for a client that has not been quiet for this time.
-const WAIT_MAX: Duration = Duration::from_millis(250);
+/// Replaces [`PATIENCE`] for the DISCONNECT if the doubts hold up other messages.
+const SHORT_PATIENCE: Duration = Duration::from_millis(50);
 /// A longer time until a PUBACK means that the hub did not read.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Doubts {
-    /// The first request after a quiet time.
-    busy_since: Instant,
     /// The last answer of the hub. `None` while it owes one.
     answered: Option<Instant>,
     start_ends: Instant,
-    /// The last call of [`Self::may_send`] has held up a message.
-    is_holding: bool,
     locks: Vec<LockToken>,
     /// The arrival of the last PUBACK in doubt, and the time that it took.
     last: (Instant, Duration),
@@ -42,20 +36,15 @@ impl Doubts {
     pub(super) fn new(client_type: Option<&str>, now: Instant) -> Option<Box<Self>> {
         client_type.filter(|name| name.starts_with("azure-iot-device/"))?;
         Some(Box::new(Self {
-            busy_since: now,
             answered: Some(now),
             start_ends: now,
-            is_holding: false,
             locks: Vec::new(),
             last: (now, Duration::ZERO),
         }))
     }
 
     /// Handles a PUBLISH, SUBSCRIBE or UNSUBSCRIBE. Returns the locks that it proves.
-    pub(super) fn on_request(&mut self, now: Instant) -> Vec<LockToken> {
-        if self.is_quiet(now, QUIET) {
-            self.busy_since = now;
-        }
+    pub(super) fn on_request(&mut self) -> Vec<LockToken> {
         self.answered = None;
         std::mem::take(&mut self.locks)
     }
@@ -69,20 +58,11 @@ impl Doubts {
         self.answered.get_or_insert(now);
     }
 
-    /// Whether messages may be sent now. If not, [`Self::due`] has the time to ask again.
-    pub(super) fn may_send(&mut self, now: Instant) -> bool {
-        self.is_holding = now < self.send_at();
-        !self.is_holding
-    }
-
     /// Handles the PUBACK of a message. Returns whether it is in doubt.
     pub(super) fn on_puback(&mut self, attempt: Attempt, now: Instant) -> bool {
-        let Attempt { lock, sent, is_first } = attempt;
-        let is_doubted = if sent < self.start_ends {
-            is_first && !self.is_quiet(sent, QUIET)
-        } else {
-            !self.is_quiet(sent, PATIENCE)
-        };
+        let Attempt { lock, sent } = attempt;
+        let is_doubted = self.start_ends <= sent
+            && self.answered.is_none_or(|answered| sent < answered + PATIENCE);
         if is_doubted {
             self.locks.push(lock);
             self.last = (now, (now - sent).min(ROUND_TRIP_MAX));
@@ -92,31 +72,17 @@ impl Doubts {
 
     /// Returns the locks that are proven because the connection is still open.
     pub(super) fn take_proven(&mut self, now: Instant) -> Vec<LockToken> {
-        match self.proven_at() {
+        match self.due() {
             Some(at) if at <= now => std::mem::take(&mut self.locks),
             _ => Vec::new(),
         }
     }
 
-    /// The next time at which a PUBACK is proven, or at which waiting messages may be sent.
-    pub(super) fn due(&self, has_waiting: bool) -> Option<Instant> {
-        let send_at = (has_waiting && self.is_holding).then(|| self.send_at());
-        send_at.into_iter().chain(self.proven_at()).min()
-    }
-
-    fn is_quiet(&self, at: Instant, margin: Duration) -> bool {
-        self.answered.is_some_and(|answered| answered + margin <= at)
-    }
-
-    fn send_at(&self) -> Instant {
-        let latest = self.start_ends.min(self.busy_since + WAIT_MAX);
-        self.answered.map_or(latest, |answered| latest.min(answered + QUIET))
-    }
-
-    fn proven_at(&self) -> Option<Instant> {
+    /// The time at which an open connection proves the PUBACKs.
+    pub(super) fn due(&self) -> Option<Instant> {
         let answered = self.answered.filter(|_| !self.locks.is_empty())?;
         let (arrived, round_trip) = self.last;
-        let patience = if self.locks.len() < WINDOW as usize { PATIENCE } else { QUIET };
+        let patience = if self.locks.len() < WINDOW as usize { PATIENCE } else { SHORT_PATIENCE };
         Some(answered.max(arrived) + round_trip + patience)
     }
 }
@@ -133,8 +99,8 @@ mod tests {
         (Doubts::new(NODE, now).unwrap(), move |ms| now + Duration::from_millis(ms))
     }
 
-    fn first(sent: Instant) -> Attempt {
-        Attempt { lock: LOCK, sent, is_first: true }
+    fn attempt(sent: Instant) -> Attempt {
+        Attempt { lock: LOCK, sent }
     }
 
     #[test]
@@ -145,65 +111,36 @@ mod tests {
     }
 
     #[test]
-    fn after_a_subscribe_messages_wait_for_a_quiet_time_and_are_not_doubted_then() {
+    fn messages_right_after_a_subscribe_are_trusted() {
         let (mut doubts, at) = start();
-        assert!(doubts.may_send(at(0)));
-        doubts.on_request(at(1000));
-        doubts.on_subscribe(at(1000));
-        assert!(!doubts.may_send(at(1001)));
-        doubts.on_answered(at(1005));
-        assert_eq!((doubts.due(false), doubts.due(true)), (None, Some(at(1055))));
-        assert!(doubts.may_send(at(1055)));
-        assert_eq!(doubts.due(true), None);
-        assert!(!doubts.on_puback(first(at(1055)), at(1060)));
-        doubts.on_request(at(2990));
-        assert!(doubts.may_send(at(3000)));
-    }
-
-    #[test]
-    fn messages_do_not_wait_for_a_client_that_is_never_quiet() {
-        let (mut doubts, at) = start();
-        doubts.on_subscribe(at(1000));
-        for ms in (1000..2000).step_by(10) {
-            doubts.on_request(at(ms));
-            doubts.on_answered(at(ms));
-            assert_eq!(doubts.may_send(at(ms)), ms >= 1250);
-        }
-    }
-
-    #[test]
-    fn a_repeated_message_is_trusted_only_after_a_subscribe() {
-        let (mut doubts, at) = start();
-        let repeated = |ms| Attempt { is_first: false, ..first(at(ms)) };
-        doubts.on_request(at(0));
+        doubts.on_request();
         doubts.on_subscribe(at(0));
-        assert!(doubts.on_puback(first(at(1999)), at(2010)));
-        assert!(!doubts.on_puback(repeated(1999), at(2010)));
-        assert!(doubts.on_puback(repeated(2000), at(2010)));
+        assert!(!doubts.on_puback(attempt(at(1999)), at(2010)));
+        assert!(doubts.on_puback(attempt(at(2000)), at(2010)));
     }
 
     #[test]
     fn a_puback_is_in_doubt_until_a_request_or_until_the_disconnect_would_have_arrived() {
         let (mut doubts, at) = start();
-        assert_eq!(doubts.on_request(at(2020)), []);
-        assert!(doubts.on_puback(first(at(2000)), at(2040)), "it has crossed the request");
-        assert_eq!(doubts.due(false), None, "the client may wait for its answer");
+        assert_eq!(doubts.on_request(), []);
+        assert!(doubts.on_puback(attempt(at(2000)), at(2040)), "it has crossed the request");
+        assert_eq!(doubts.due(), None, "the client may wait for its answer");
         doubts.on_answered(at(9000));
         doubts.on_answered(at(9200));
-        assert_eq!(doubts.due(false), Some(at(9540)));
+        assert_eq!(doubts.due(), Some(at(9540)));
         assert_eq!(doubts.take_proven(at(9539)), []);
         assert_eq!(doubts.take_proven(at(9540)), [LOCK]);
-        assert!(doubts.on_puback(first(at(9499)), at(9600)));
-        assert!(!doubts.on_puback(first(at(9500)), at(9600)));
-        assert_eq!(doubts.on_request(at(9700)), [LOCK]);
+        assert!(doubts.on_puback(attempt(at(9499)), at(9600)));
+        assert!(!doubts.on_puback(attempt(at(9500)), at(9600)));
+        assert_eq!(doubts.on_request(), [LOCK]);
     }
 
     #[test]
     fn a_full_window_waits_less() {
         let (mut doubts, at) = start();
-        doubts.on_request(at(0));
+        doubts.on_request();
         doubts.on_answered(at(0));
-        (0..WINDOW).for_each(|_| assert!(doubts.on_puback(first(at(0)), at(10))));
-        assert_eq!(doubts.due(false), Some(at(70)));
+        (0..WINDOW).for_each(|_| assert!(doubts.on_puback(attempt(at(0)), at(10))));
+        assert_eq!(doubts.due(), Some(at(70)));
     }
 }

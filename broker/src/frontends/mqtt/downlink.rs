@@ -109,11 +109,8 @@ impl Downlink {
     /// The next time at which `poll` has work to do.
     pub(super) fn due(&self) -> Option<Instant> {
         let again = self.requests.as_ref().and_then(|requests| requests.due());
-        let doubts = self
-            .doubts
-            .as_ref()
-            .filter(|_| !self.finishing)
-            .and_then(|doubts| doubts.due(self.c2d_window.has_postponed()));
+        let doubts =
+            self.doubts.as_ref().filter(|_| !self.finishing).and_then(|doubts| doubts.due());
         again.into_iter().chain(self.hold_until).chain(doubts).min()
     }
 
@@ -240,7 +237,7 @@ impl Downlink {
     pub(super) fn on_request(&mut self) {
         if let Some(doubts) = &mut self.doubts {
             doubts
-                .on_request(Instant::now())
+                .on_request()
                 .into_iter()
                 .for_each(|lock| self.settle(lock, Settlement::Complete));
         }
@@ -255,14 +252,13 @@ impl Downlink {
         }
     }
 
-    /// Completes the messages whose PUBACK time has proven. Returns whether new ones may be sent. If the connection closes,
-    /// those in doubt return to the queue.
-    fn poll_doubts(&mut self) -> bool {
-        let Some(doubts) = self.doubts.as_mut().filter(|_| !self.finishing) else { return true };
-        let now = Instant::now();
-        let (proven, may_send) = (doubts.take_proven(now), doubts.may_send(now));
-        proven.into_iter().for_each(|lock| self.settle(lock, Settlement::Complete));
-        may_send
+    /// Completes the messages that the open connection has proven. If it closes, those in doubt return to the queue.
+    fn complete_proven(&mut self) {
+        let Some(doubts) = self.doubts.as_mut().filter(|_| !self.finishing) else { return };
+        doubts
+            .take_proven(Instant::now())
+            .into_iter()
+            .for_each(|lock| self.settle(lock, Settlement::Complete));
     }
 
     /// The cloud-to-device messages that count for the Receive Maximum.
@@ -317,11 +313,8 @@ impl Downlink {
             (self.hold_until, self.held) = (None, Features::default());
             self.report_features(device);
         }
-        let window = if self.poll_doubts() {
-            usize::from(self.send_maximum).saturating_sub(others)
-        } else {
-            0
-        };
+        self.complete_proven();
+        let window = usize::from(self.send_maximum).saturating_sub(others);
         while !self.finishing
             && let Some(message) = self.c2d_window.take_postponed(window)
         {

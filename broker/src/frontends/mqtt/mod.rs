@@ -6,7 +6,7 @@
 //! [`write_buffer`] use memory that the connections of a thread share.
 //!
 //! [`downlink`] handles subscriptions and all messages to the client. It uses [`requests`] for calls to the device
-//! actor, and [`c2d_window`] for unacknowledged cloud-to-device messages. [`doubts`] delays some of them for the Node SDK.
+//! actor, and [`c2d_window`] for unacknowledged cloud-to-device messages. [`doubts`] delays their completion for the Node SDK.
 //!
 //! [`topics`] is the part for free topics. The connection of an [`account`] has only this part, and that of a device gets it at its first use.
 //!
